@@ -525,9 +525,9 @@ pub mod model {
     /// Specs: the desired state of a Compose project, as types.
     pub mod spec {
         pub use fizz_model::spec::{
-            Affinity, BackendProtocol, BackupCredential, BackupHook, BackupRepository,
-            BackupRepositoryKind, BackupSpec, BindMount, BlkioSpec, ByteRate, CommandLine,
-            ConcurrencyPolicy, ConfigSpec, Constraint, ContainerSpec, Cors, CronSpec,
+            Affinity, BackendProtocol, BackupCommand as BackupHook, BackupCredential,
+            BackupRepository, BackupRepositoryKind, BackupSpec, BindMount, BlkioSpec, ByteRate,
+            CommandLine, ConcurrencyPolicy, ConfigSpec, Constraint, ContainerSpec, Cors, CronSpec,
             DEFAULT_CAPABILITIES, Dependency, DependencyCondition, DeployMode, DeploySpec,
             DeviceRequest, DeviceSpec, ExportSpec, FailureAction, FileMount, FileProtocol,
             FileServer, ForwardAuth, GatewayPriority, HeaderEdits, HealthSpec, HealthTest,

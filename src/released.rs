@@ -143,11 +143,11 @@ pub mod doctor {
     pub use fizz_doctor::{
         BackupFacts, BlockingChain, BpfFacts, CertificateProblem, Check, ClockFacts, DataFacts,
         DnsFacts, DnsServerStatus, FactResult, Facts, FederationFacts, FileServerFacts, FileSystem,
-        Finding, ForwardingFacts, HeldCopy, Holder, Hook, HttpFacts, IdentityFacts, LinkFacts,
-        LinkProblem, LostData, MeshMode, MeshPath, MtuFacts, Peer, PeerReport, PortClients,
-        PortFacts, RangeFacts, Resolver, Route, RuntimeFacts, RuntimeProbe, Severity, TaskState,
-        VolumeBackupFacts, WireguardFacts, blocking_chains, examine, legacy_blocking_chains,
-        restricting_rules,
+        Finding, ForwardingFacts, HeldCopy, Holder, HttpFacts, IdentityFacts, LinkFacts,
+        LinkProblem, LostData, MeshMode, MeshPath, MtuFacts, NetfilterHook as Hook, Peer,
+        PeerReport, PortClients, PortFacts, RangeFacts, Resolver, Route, RuntimeFacts,
+        RuntimeProbe, Severity, TaskState, VolumeBackupFacts, WireguardFacts, blocking_chains,
+        examine, legacy_blocking_chains, restricting_rules,
     };
 }
 
@@ -163,12 +163,12 @@ pub mod federation {
 
 pub mod gossip {
     pub use fizz_cluster::gossip::{
-        AckPayload, AuthorizedSender, BroadcastPayload, BucketDigest, BucketVersions, Clock,
-        ClusterHash, ClusterSecret, Epoch, FAN_OUT, Fetched, Gossip, Input, JoinRequest,
-        JoinResponse, Key, Keyring, Output, PACKET_BYTES_MAX, Packet, PacketError, PacketOpener,
-        PacketSealer, REDUNDANCY, RejectReason, RelayRange, Role, SEAL_BYTES, SyncRequest,
-        SyncResponse, SyncStep, TOKEN_FIELDS_BYTES, Token, TokenFields, Welcome, fragment, psk_for,
-        relay_targets,
+        AckPayload, AuthorizedSender, BroadcastPayload, BroadcastRange as RelayRange, BucketDigest,
+        BucketVersions, Clock, ClusterHash, ClusterSecret, Epoch, FAN_OUT, Fetched, Gossip, Input,
+        JoinRequest, JoinResponse, Key, Keyring, Output, PACKET_BYTES_MAX, Packet, PacketError,
+        PacketOpener, PacketSealer, REDUNDANCY, RejectReason, Role, SEAL_BYTES, SyncRequest,
+        SyncResponse, SyncStep, TOKEN_FIELDS_BYTES, Token, TokenFields, Welcome,
+        broadcast_targets as relay_targets, fragment, psk_for,
     };
 }
 
@@ -473,7 +473,7 @@ pub mod topology {
         MAGLEV_TABLE_SIZE, MTU_BYTES_MIN, Mesh, MeshNode, Peer, Pool, PublishedPort, RESOLVER,
         TemplateSpecs, TopologyView, WIREGUARD_BYTES, allocate, assign_blocks, bridged_addresses,
         capacity, deployed_exports, deployed_imports, deployed_routes, gateway, is_behind_nat,
-        mesh_nodes, observed_endpoints, port_publisher, relays,
+        mesh_nodes, observed_endpoints, peer_relays as relays, port_publisher,
     };
     #[doc(hidden)]
     pub use fizz_cluster::topology::{Primaries, TopologyInputs};

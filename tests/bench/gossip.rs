@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use cluster::{Cluster, writer_id};
 use fizz_cluster::{
-    gossip::{BroadcastPayload, Packet, RelayRange, SEAL_BYTES},
+    gossip::{BroadcastPayload, BroadcastRange, Packet, SEAL_BYTES},
     state::{Change, ClusterState, SealedSecret, SecretPath, Write, encode_write},
 };
 use fizz_model::Random;
@@ -169,7 +169,7 @@ fn copy_bytes(name: &str, sealed: SealedSecret) -> u64 {
     let write = encode_write(&step.writes()[0]).unwrap();
     let length = write.len() as u64;
     let payload = BroadcastPayload { writes: vec![write], ..BroadcastPayload::default() };
-    let packet = Packet::Broadcast(RelayRange::empty(), payload).encode();
+    let packet = Packet::Broadcast(BroadcastRange::empty(), payload).encode();
     packet.map_or(length, |packet| (packet.len() + SEAL_BYTES) as u64 + HEADER_BYTES)
 }
 

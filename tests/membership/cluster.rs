@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use fizz_cluster::{
     gossip::{
-        AckPayload, BroadcastPayload, Clock, Packet, REDUNDANCY, RelayRange, SEAL_BYTES, fragment,
-        relay_targets,
+        AckPayload, BroadcastPayload, BroadcastRange, Clock, Packet, REDUNDANCY, SEAL_BYTES,
+        broadcast_targets, fragment,
     },
     swim::{Config, Incarnation, Input, Message, MessageKind, Output, Swim},
 };
@@ -241,8 +241,10 @@ impl Cluster {
                     {
                         for _ in 0..REDUNDANCY {
                             let machine = self.machines[node].as_mut().unwrap();
-                            let range =
-                                RelayRange::all(machine.swim.living_members(), &mut machine.random);
+                            let range = BroadcastRange::all(
+                                machine.swim.living_members(),
+                                &mut machine.random,
+                            );
                             self.forward_broadcast(node, range, &payload);
                         }
                     }
@@ -263,10 +265,19 @@ impl Cluster {
         self.network.send(from, to, packet, bytes as u64);
     }
 
-    fn forward_broadcast(&mut self, node: usize, range: RelayRange, payload: &BroadcastPayload) {
+    fn forward_broadcast(
+        &mut self,
+        node: usize,
+        range: BroadcastRange,
+        payload: &BroadcastPayload,
+    ) {
         let machine = self.machines[node].as_mut().unwrap();
-        let targets =
-            relay_targets(machine.swim.living_members(), machine.id, range, &mut machine.random);
+        let targets = broadcast_targets(
+            machine.swim.living_members(),
+            machine.id,
+            range,
+            &mut machine.random,
+        );
         for (to, range) in targets {
             let packet = Packet::Broadcast(range, payload.clone());
             let bytes = packet.encode().unwrap().len() + SEAL_BYTES;

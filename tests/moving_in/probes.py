@@ -59,7 +59,7 @@ class Survey:
         probes += self.binds(service) + self.host_requests(service)
         for target in self.scenario.services():
             if target.port is not None:
-                probes += self.neighbour_requests(service, target)
+                probes += self.direct_requests(service, target)
         return probes
 
     def binds(self, service: Service) -> list[Probe]:
@@ -87,7 +87,7 @@ class Survey:
             probes += [request(HOST_GATEWAY, it.port, it.identity) for it in self.on_host_network()]
         return probes
 
-    def neighbour_requests(self, service: Service, target: Service) -> list[Probe]:
+    def direct_requests(self, service: Service, target: Service) -> list[Probe]:
         """By each name and fixed address of the target, whether the two share a network or not."""
         owner = self.network_owner(target)
         own_networks = self.network_names(self.network_owner(service)).values()

@@ -1,4 +1,4 @@
-"""What runs on a machine before Fizz arrives: a project, a neighbour that stays with Compose, and Docker's networks."""
+"""What runs on a machine before Fizz arrives: a project, another that stays with Compose, and Docker's networks."""
 
 import json
 import random
@@ -145,7 +145,7 @@ class Scenario:
         self.accepts_offers = self.random.random() < 0.8
         self.traits: list[str] = []
         self.project = Project(f"shop{seed}")
-        self.neighbour = Project(f"other{seed}")
+        self.other_project = Project(f"other{seed}")
         # The commands that prepare the machines, each after the name of its machine.
         self.preparations: list[tuple[str, str]] = []
         self.published: list[PublishedPort] = []
@@ -165,13 +165,13 @@ class Scenario:
             self.project.files[path] = File(text + "\n", mode, is_ignored=True)
 
     def projects(self) -> list[Project]:
-        return [project for project in (self.project, self.neighbour) if project.services]
+        return [project for project in (self.project, self.other_project) if project.services]
 
     def services(self) -> list[Service]:
         return [service for project in self.projects() for service in project.services.values()]
 
     def project_of(self, service: Service) -> Project:
-        return self.project if service.project == self.project.name else self.neighbour
+        return self.project if service.project == self.project.name else self.other_project
 
     def host_port(self, number: int) -> int:
         """One of the scenario's ten ports."""

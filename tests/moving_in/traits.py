@@ -78,7 +78,7 @@ def create_external_network(scenario: Scenario, key: str, number: int) -> None:
     name = f"{key}{scenario.seed}"
     # Docker's own pools have only about 30 subnets.
     scenario.preparations.append((FIRST, f"docker network create --subnet {scenario.subnet(number)}.0/24 {name}"))
-    for project in (scenario.project, scenario.neighbour):
+    for project in (scenario.project, scenario.other_project):
         project.declare("networks", key, external=True, name=name)
 
 
@@ -86,14 +86,14 @@ def external_network(scenario: Scenario) -> None:
     create_external_network(scenario, "shared", 2)
     networks = scenario.random.choice([{}, {"default": {}}]) | {"shared": {"aliases": ["backend"]}}
     scenario.publish(scenario.project.add_server("api", networks=networks), 3)
-    scenario.neighbour.add_server("legacy", networks={"shared": {}})
+    scenario.other_project.add_server("legacy", networks={"shared": {}})
 
 
 def guest_on_own_network(scenario: Scenario) -> None:
     scenario.project.declare("networks", "reports")
     scenario.project.services["db"].networks["reports"] = {}
-    scenario.neighbour.declare("networks", "reports", external=True, name=scenario.project.network_name("reports"))
-    scenario.neighbour.add_server("guest", networks={"reports": {}})
+    scenario.other_project.declare("networks", "reports", external=True, name=scenario.project.network_name("reports"))
+    scenario.other_project.add_server("guest", networks={"reports": {}})
     scenario.refusals.append(("reports", "external: true"))
 
 
@@ -168,13 +168,13 @@ def traefik_external(scenario: Scenario) -> None:
 
 def traefik_neighbour(scenario: Scenario) -> None:
     create_external_network(scenario, "proxy", 4)
-    add_traefik(scenario, scenario.neighbour, "proxy")
+    add_traefik(scenario, scenario.other_project, "proxy")
 
 
 def traefik_replicas(scenario: Scenario) -> None:
     """No label defines a service for Traefik, so it names one itself. That name must be the same for both replicas."""
     create_external_network(scenario, "proxy", 4)
-    site = add_traefik(scenario, scenario.neighbour, "proxy")
+    site = add_traefik(scenario, scenario.other_project, "proxy")
     del site.definition["labels"][f"traefik.http.services.{scenario.project.name}.loadbalancer.server.port"]
     site.definition.update(scale=2, expose=[80])
 

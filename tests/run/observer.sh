@@ -29,7 +29,7 @@ suite_deep_observer_machines() {
         --setup 'disks=own migration=plain start=cluster standby=20s snapshot=no backups=manual restart=unset' \
         --step 'backup option=none' --step 'restore which=newest stop=option + full-disk node=owner @end' \
         --step 'pause-source command=pause' --step down-with-volumes --step approve-commit
-    tests "observer with a neighbour" "${OBSERVE[@]}" --seeds 9865 --setup 'disks=own migration=plain' --step prune \
+    tests "observer with another user" "${OBSERVE[@]}" --seeds 9865 --setup 'disks=own migration=plain' --step prune \
         --step reload-sysctls --step block-mesh-port --step wide-route --step damage-repository --step up \
         --step 'rollback-with-data migration=succeeds while crashing-service'
 }

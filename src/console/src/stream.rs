@@ -77,7 +77,7 @@ pub(crate) fn accept(headers: &HeaderMap) -> Result<Response, Refusal> {
 pub(crate) async fn run(gateway: Gateway<'_>, connection: TokioIo<Upgraded>, browser: IpAddr) {
     let limits = Limits::default().max_payload_len(Some(MESSAGE_BYTES_MAX));
     let mut socket = ServerBuilder::new().limits(limits).serve(connection);
-    match relay(gateway, &mut socket, browser).await {
+    match forward(gateway, &mut socket, browser).await {
         Ok(()) => {
             let close = async {
                 socket.send(Message::close(Some(CloseCode::NORMAL_CLOSURE), "")).await?;
@@ -89,7 +89,7 @@ pub(crate) async fn run(gateway: Gateway<'_>, connection: TokioIo<Upgraded>, bro
     }
 }
 
-async fn relay(gateway: Gateway<'_>, socket: &mut Socket, browser: IpAddr) -> Outcome {
+async fn forward(gateway: Gateway<'_>, socket: &mut Socket, browser: IpAddr) -> Outcome {
     let Some(first) = timeout(HANDSHAKE_TIMEOUT, socket.next()).await? else { return Ok(()) };
     let Opening { token, path, session } = serde_json::from_slice(first?.as_payload())?;
     let is_session = session.is_some();
@@ -98,10 +98,10 @@ async fn relay(gateway: Gateway<'_>, socket: &mut Socket, browser: IpAddr) -> Ou
     let call = Call { credential: &token, method, path: &path, body, is_session };
     let problem = match gateway.call(call, browser).await {
         Ok(response) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
-            return relay_session(socket, http_client::upgrade(response).await?).await;
+            return forward_session(socket, http_client::upgrade(response).await?).await;
         }
         Ok(response) if response.status().is_success() => {
-            return relay_body(socket, response).await;
+            return forward_body(socket, response).await;
         }
         Ok(response) => {
             let body = Limited::new(response.into_body(), MESSAGE_BYTES_MAX).collect().await?;
@@ -112,7 +112,7 @@ async fn relay(gateway: Gateway<'_>, socket: &mut Socket, browser: IpAddr) -> Ou
     Ok(socket.send(Message::text(problem)).await?)
 }
 
-async fn relay_body(socket: &mut Socket, mut response: ApiResponse) -> Outcome {
+async fn forward_body(socket: &mut Socket, mut response: ApiResponse) -> Outcome {
     socket.send(Message::text("{}")).await?;
     loop {
         let message = tokio::select! {
@@ -131,7 +131,7 @@ async fn relay_body(socket: &mut Socket, mut response: ApiResponse) -> Outcome {
 }
 
 /// Both directions run concurrently, as a process may write before it reads.
-async fn relay_session(socket: &mut Socket, session: TokioIo<Upgraded>) -> Outcome {
+async fn forward_session(socket: &mut Socket, session: TokioIo<Upgraded>) -> Outcome {
     socket.send(Message::text("{}")).await?;
     let (mut to_browser, mut from_browser) = socket.split();
     let (mut reader, mut writer) = tokio::io::split(session);

@@ -33,7 +33,7 @@ mod floating;
 mod dns_records;
 mod reboot;
 mod history;
-mod hook;
+mod job_run;
 mod host;
 mod http;
 pub mod identity;

@@ -59,16 +59,16 @@ pub(super) fn check(facts: &BpfFacts) -> Check {
         findings.push(add_impact(finding));
     }
     let release = &facts.kernel_release;
-    let hook = hook(&facts.kernel_release);
+    let attach_point = attach_point(&facts.kernel_release);
     Check::new(
         NAME,
-        format!("Linux {release} supports BPF, BTF and pinning; hook: {hook}"),
+        format!("Linux {release} supports BPF, BTF and pinning; hook: {attach_point}"),
         findings,
     )
 }
 
-/// The hook to which programs are attached at a device.
-fn hook(release: &str) -> &'static str {
+/// The point at which programs are attached to a device.
+fn attach_point(release: &str) -> &'static str {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     let mut next_number = || numbers.next().and_then(|digits| digits.parse::<u32>().ok());
     match (next_number(), next_number()) {
@@ -141,11 +141,11 @@ mod tests {
     }
 
     #[test]
-    fn the_hook_follows_the_kernels_release() {
-        assert_eq!(hook("6.6.0-rc1"), "tcx");
-        assert_eq!(hook("10.0"), "tcx");
-        assert!(hook("6.5.13-amd64").starts_with("clsact"));
-        assert!(hook("5.15").starts_with("clsact"));
-        assert!(hook("strange").starts_with("clsact"));
+    fn the_attach_point_follows_the_kernels_release() {
+        assert_eq!(attach_point("6.6.0-rc1"), "tcx");
+        assert_eq!(attach_point("10.0"), "tcx");
+        assert!(attach_point("6.5.13-amd64").starts_with("clsact"));
+        assert!(attach_point("5.15").starts_with("clsact"));
+        assert!(attach_point("strange").starts_with("clsact"));
     }
 }

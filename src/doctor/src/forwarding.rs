@@ -2,7 +2,8 @@
 //! packets or the DNS queries of containers.
 
 use super::{
-    BlockingChain, Check, FactResult, Finding, Hook, MeshMode, docker_user, finding::join_names,
+    BlockingChain, Check, FactResult, Finding, MeshMode, NetfilterHook, docker_user,
+    finding::join_names,
 };
 
 const NAME: &str = "forwarding";
@@ -102,11 +103,11 @@ fn chain_finding(chain: &BlockingChain, facts: &ForwardingFacts) -> Option<Findi
         return None;
     }
     let (blocked, impact) = match chain.hook {
-        Hook::Forward => (
+        NetfilterHook::Forward => (
             "packets",
             "every table must accept a packet, so containers here can't reach other nodes' containers or external hosts",
         ),
-        Hook::Input => (
+        NetfilterHook::Input => (
             "DNS queries",
             "containers send DNS queries to this machine on UDP and TCP port 53, so they can't resolve any names",
         ),
@@ -131,16 +132,16 @@ fn exception_command(blocking_chain: &BlockingChain) -> String {
         return "run `for l in fz+ fizz-mesh; do firewall-cmd --zone=trusted --add-interface=$l; done`; the daemon does this automatically within a minute, and `--permanent` keeps it across firewalld restarts".to_owned();
     }
     let command = match (blocking_chain.hook, blocking_chain.is_iptables) {
-        (Hook::Forward, true) => format!(
+        (NetfilterHook::Forward, true) => format!(
             "for l in fz+ fizz-mesh; do {program} -I {name} -i $l -j ACCEPT; {program} -I {name} -o $l -j ACCEPT; done"
         ),
-        (Hook::Input, true) => format!(
+        (NetfilterHook::Input, true) => format!(
             "for p in udp tcp; do {program} -I {name} -i fz+ -p $p -m $p --dport 53 -j ACCEPT; done"
         ),
-        (Hook::Forward, false) => format!(
+        (NetfilterHook::Forward, false) => format!(
             "for l in 'fz*' fizz-mesh; do {insert} iifname \"\\\"$l\\\"\" accept; {insert} oifname \"\\\"$l\\\"\" accept; done"
         ),
-        (Hook::Input, false) => {
+        (NetfilterHook::Input, false) => {
             format!("{insert} 'iifname \"fz*\" meta l4proto {{ tcp, udp }} th dport 53 accept'")
         }
     };
@@ -180,7 +181,7 @@ mod tests {
 
     fn blocking_chain(family: &str, table: &str, name: &str, is_iptables: bool) -> BlockingChain {
         BlockingChain {
-            hook: Hook::Forward,
+            hook: NetfilterHook::Forward,
             family: family.to_owned(),
             table: table.to_owned(),
             name: name.to_owned(),
@@ -248,8 +249,10 @@ mod tests {
             before.summary,
             "the daemon adds rules for its interfaces to chain FORWARD of table ip filter"
         );
-        let input =
-            BlockingChain { hook: Hook::Input, ..blocking_chain("inet", "filter", "input", false) };
+        let input = BlockingChain {
+            hook: NetfilterHook::Input,
+            ..blocking_chain("inet", "filter", "input", false)
+        };
         let input = run_check(&facts_with(true, input));
         assert!(input.summary.starts_with("a firewall drops containers' DNS queries"));
         assert!(input.findings[0].cure[0].contains("th dport 53 accept"));

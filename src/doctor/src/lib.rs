@@ -45,7 +45,7 @@ pub use identity::{HeldCopy, IdentityFacts};
 pub use mtu::MtuFacts;
 pub use peer::{MeshPath, Peer, PeerReport};
 pub use range::{RangeFacts, Route};
-pub use ruleset::{BlockingChain, Hook, blocking_chains, legacy_blocking_chains};
+pub use ruleset::{BlockingChain, NetfilterHook, blocking_chains, legacy_blocking_chains};
 pub use runtime::{RuntimeFacts, RuntimeProbe};
 pub use tasks::TaskState;
 pub use udp::{Holder, PortClients, PortFacts};

@@ -19,7 +19,7 @@ const OWN_TABLE: &str = "fizz";
 
 /// A netfilter hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hook {
+pub enum NetfilterHook {
     /// Packets that are forwarded.
     Forward,
     /// Packets for this machine.
@@ -30,7 +30,7 @@ pub enum Hook {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockingChain {
     /// The hook of the chain.
-    pub hook: Hook,
+    pub hook: NetfilterHook,
     /// The address family: `ip`, `ip6` or `inet`.
     pub family: String,
     /// The table.
@@ -57,7 +57,7 @@ struct Flow<'a> {
 
 #[derive(Debug, Default)]
 struct Chain {
-    hook: Option<Hook>,
+    hook: Option<NetfilterHook>,
     drops_by_default: bool,
     rules: Vec<Rule>,
 }
@@ -175,15 +175,15 @@ pub fn legacy_blocking_chains(family: &str, rules: &str, links: &[&str]) -> Vec<
 }
 
 /// The hook of a built-in chain of iptables.
-fn builtin_hook(chain: &str) -> Option<Hook> {
+fn builtin_hook(chain: &str) -> Option<NetfilterHook> {
     match chain {
-        "FORWARD" => Some(Hook::Forward),
-        "INPUT" => Some(Hook::Input),
+        "FORWARD" => Some(NetfilterHook::Forward),
+        "INPUT" => Some(NetfilterHook::Input),
         _ => None,
     }
 }
 
-fn parse_hook(name: &Value) -> Option<Hook> {
+fn parse_hook(name: &Value) -> Option<NetfilterHook> {
     builtin_hook(&name.as_str()?.to_uppercase())
 }
 
@@ -191,7 +191,7 @@ fn parse_hook(name: &Value) -> Option<Hook> {
 fn first_blocked_flows<'a>(
     chains: &'a Chains,
     links: &'a [&'a str],
-) -> impl Iterator<Item = (&'a str, Hook, Flow<'a>)> {
+) -> impl Iterator<Item = (&'a str, NetfilterHook, Flow<'a>)> {
     let base_chains = chains.iter().filter_map(|(name, chain)| Some((name, chain, chain.hook?)));
     base_chains.filter_map(move |(name, chain, hook)| {
         let flow = flows(hook, links).into_iter().find(|flow| {
@@ -206,17 +206,17 @@ fn first_blocked_flows<'a>(
 }
 
 /// The flows that the chains of a hook must let pass.
-fn flows<'a>(hook: Hook, links: &[&'a str]) -> Vec<Flow<'a>> {
+fn flows<'a>(hook: NetfilterHook, links: &[&'a str]) -> Vec<Flow<'a>> {
     let mut flows = Vec::new();
     let outgoing = match hook {
-        Hook::Forward => {
+        NetfilterHook::Forward => {
             for &incoming in links {
                 let others = links.iter().filter(|link| **link != incoming);
                 flows.extend(others.map(|&outgoing| Flow { incoming, outgoing }));
             }
             "any other link"
         }
-        Hook::Input => THIS_MACHINE,
+        NetfilterHook::Input => THIS_MACHINE,
     };
     if let Some(&incoming) = links.first() {
         flows.push(Flow { incoming, outgoing });
@@ -417,7 +417,7 @@ mod tests {
         let accepts_dns = rule("in", json!([link_match("iifname", json!("fz*")), port, accept]));
         assert_eq!(blocked_links(vec![input, accepts_dns]), None);
         let ufw = "-P INPUT DROP\n-P FORWARD ACCEPT\n-A INPUT -j ufw-before-input\n";
-        assert_eq!(legacy_blocking_chains("ip", ufw, &LINKS)[0].hook, Hook::Input);
+        assert_eq!(legacy_blocking_chains("ip", ufw, &LINKS)[0].hook, NetfilterHook::Input);
         let with_exception = format!("{ufw}-A INPUT -i fz+ -p udp -m udp --dport 53 -j ACCEPT\n");
         assert_eq!(legacy_blocking_chains("ip", &with_exception, &LINKS), vec![]);
     }

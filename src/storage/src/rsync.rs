@@ -1,7 +1,7 @@
 //! Runs the distribution's rsync(1) over a stream between two daemons, so that no port is opened.
 //!
 //! The sender's rsync starts this binary as its remote shell (`-e`). That process connects to the daemon's Unix socket,
-//! sends the options for the receiving rsync, and then relays all bytes. The receiving daemon starts `rsync --server`
+//! sends the options for the receiving rsync, and then copies all bytes. The receiving daemon starts `rsync --server`
 //! itself, in a directory of its choice. The stream carries length-prefixed chunks, and an empty chunk ends them.
 
 use std::{
@@ -213,7 +213,7 @@ impl Sender {
     ) -> io::Result<Result<Outcome, String>> {
         let (output, input) = self.shell.into_split();
         let ended = async { Ok(self.process.wait().await) };
-        Ok(tokio::try_join!(relay(stream, output, input, sent_bytes), ended)?.1)
+        Ok(tokio::try_join!(copy_both_ways(stream, output, input, sent_bytes), ended)?.1)
     }
 }
 
@@ -248,7 +248,7 @@ pub async fn receive_with(
     let (output, input) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
     let ended = async { Ok(process.wait().await) };
     let sent_bytes = AtomicU64::new(0);
-    Ok(tokio::try_join!(relay(stream, output, input, &sent_bytes), ended)?.1)
+    Ok(tokio::try_join!(copy_both_ways(stream, output, input, &sent_bytes), ended)?.1)
 }
 
 /// The rules that leave out the extended attributes of a machine. They replace rsync's own rule for `system.*`.
@@ -260,7 +260,7 @@ fn attribute_filters(modifier: &str) -> [String; LOCAL_ATTRIBUTES.len()] {
 }
 
 /// Connects the output and the input of a local rsync to the stream, until both sides have ended.
-async fn relay(
+async fn copy_both_ways(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin + Send),
     mut output: impl AsyncRead + Unpin + Send,
     mut input: impl AsyncWrite + Unpin + Send,

@@ -152,7 +152,7 @@ fn containers_keep_what_they_have_under_docker() {
 
 /// A Git source deploys from any node, and usually not from the one with the project's data.
 #[test]
-fn every_node_refuses_a_move_to_the_mesh_that_would_cut_off_a_neighbour() {
+fn every_node_refuses_a_move_to_the_mesh_that_would_cut_off_another_container() {
     let shop =
         "{name: shop, services: {db: {image: busybox, command: [sleep, '1000'], init: true}}}";
     let nodes = Nodes::standalone_on(2, EngineKind::Docker);

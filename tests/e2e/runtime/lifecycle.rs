@@ -257,7 +257,7 @@ async fn a_container_that_exceeds_its_memory_limit_is_reported() {
     // An engine can miss a kill that comes before the start has returned.
     wait_for_output(&fixture, &id, "started").await;
     fixture.runtime.kill(&id, "USR1").await.unwrap();
-    // Podman's monitor reports it only under version 2 of cgroups. The exit code is the same.
+    // Podman's conmon reports it only under version 2 of cgroups. The exit code is the same.
     let is_unreported = fixture.is_podman() && Path::new("/sys/fs/cgroup/memory").exists();
     // The engine may report the end of the container before its cause.
     fixture.wait_for_state(&id, "it was killed for its memory use", |state| {

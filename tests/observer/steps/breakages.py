@@ -8,7 +8,7 @@ from installation import Installation
 from table import breakage
 
 from .deployments import try_update
-from .neighbour import container_of
+from .machine_user import container_of
 
 # A web server exits at its start while this file of its container is not empty.
 MARKER = "/crash"

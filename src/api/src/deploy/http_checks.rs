@@ -129,11 +129,11 @@ fn certificate_warnings(
             let Some(host) = route.certificate_host() else { continue };
             let stored = view.state.certificates().get(&CertificateId::managed(host));
             // The job that publishes DNS records for ACME challenges.
-            let hook = route
+            let dns_job = route
                 .dns_hook
                 .clone()
                 .map(|service| ServiceKey { project: project.name.clone(), service });
-            if let Some(advice) = CertificateSource::of(&view.state, host, hook, now).advice()
+            if let Some(advice) = CertificateSource::of(&view.state, host, dns_job, now).advice()
                 && stored.is_none_or(|record| record.issued.is_none())
                 && given_advice.insert(advice)
             {

@@ -154,7 +154,11 @@ async fn forward(
         if let Some(protocol) = response.headers().get(header::UPGRADE) {
             switching.headers_mut().insert(header::UPGRADE, protocol.clone());
         }
-        after_response.set(Box::pin(relay(response.into_body(), client_upgrade, node_upgrade)));
+        after_response.set(Box::pin(copy_upgraded(
+            response.into_body(),
+            client_upgrade,
+            node_upgrade,
+        )));
         return Ok(switching);
     }
     let (mut head, body) = response.into_parts();
@@ -207,7 +211,7 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// Copies a session's bytes in both directions until both sides have closed, or the other node is lost.
-async fn relay(mut connection: StreamingBody, client: OnUpgrade, node: OnUpgrade) {
+async fn copy_upgraded(mut connection: StreamingBody, client: OnUpgrade, node: OnUpgrade) {
     let upgrades = async { tokio::join!(client, node) };
     let (client, node) = match timeout(UPGRADE_TIMEOUT, connection.wait_for(upgrades)).await {
         Ok(Ok((Ok(client), Ok(node)))) => (client, node),

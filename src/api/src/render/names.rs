@@ -11,7 +11,7 @@ use fizz_cluster::{
     state::{ContainerRecord, FIREWALL_BY_SETTING, MeshRecord, NodeRecord},
     topology::{
         AddressLayout, Blocks, MeshNode, TopologyView, assign_blocks, mesh_nodes,
-        observed_endpoints, relays,
+        observed_endpoints, peer_relays,
         zone::{
             AddressOrder, Answer, Data, DnsName, Question, RecordKind, Resolvers, TTL_SECONDS, Zone,
         },
@@ -155,7 +155,7 @@ pub(crate) fn node_mesh(
     let MeshSnapshot { view, plan, blocks, .. } = snapshot;
     let mesh = record.mesh.as_ref()?;
     let observed_endpoints = snapshot.observed_endpoints.get(&id).into_iter().flatten();
-    let relays = relays(id, &snapshot.nodes, &snapshot.unreachable).into_iter();
+    let relays = peer_relays(id, &snapshot.nodes, &snapshot.unreachable).into_iter();
     Some(NodeMesh {
         driver: if mesh.degraded { MeshDriver::Userspace } else { MeshDriver::Wireguard },
         degraded: degradations(mesh),

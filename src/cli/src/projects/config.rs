@@ -248,7 +248,7 @@ fn values_of_key(project: &LoadedProject, section: &str, key: &str) -> Vec<Strin
     entries.filter_map(|(_, entry)| Some(entry.node.get(key)?.as_text()?.to_owned())).collect()
 }
 
-/// The image of each service, and the images of its `pre_start` hooks that differ from it.
+/// The image of each service, and the images of its `pre_start` steps that differ from it.
 fn images(project: &LoadedProject) -> Vec<String> {
     let mut images = Vec::new();
     for (name, service) in services(project) {
@@ -256,14 +256,14 @@ fn images(project: &LoadedProject) -> Vec<String> {
             service.get("image").and_then(Node::as_text).filter(|image| !image.is_empty());
         let service_image =
             service_image.map_or_else(|| format!("{}-{name}", project.name), str::to_owned);
-        let hooks = service.get("pre_start").and_then(Node::as_list).unwrap_or_default();
-        let hook_images = hooks
+        let steps = service.get("pre_start").and_then(Node::as_list).unwrap_or_default();
+        let step_images = steps
             .iter()
-            .filter_map(|hook| hook.get("image")?.as_text())
+            .filter_map(|step| step.get("image")?.as_text())
             .filter(|image| *image != service_image);
-        let hook_images: Vec<String> = hook_images.map(str::to_owned).collect();
+        let step_images: Vec<String> = step_images.map(str::to_owned).collect();
         images.push(service_image);
-        images.extend(hook_images);
+        images.extend(step_images);
     }
     images
 }

@@ -15,11 +15,11 @@ use fizz_model::{Millis, MonotonicTime, NodeId, Now};
 use super::{
     EXCHANGE_INTERVAL, Gossip,
     broadcast::fragment,
+    broadcast_range::BroadcastRange,
     delivery::DeliveryOutcome,
     exchange::{ExchangeOutput, LocalState, UndeliveredWrites},
     output::Output,
     packet::{AckPayload, BroadcastPayload, Packet},
-    relay_range::RelayRange,
 };
 use crate::state::{ClusterState, CodecError, VersionVector};
 
@@ -141,8 +141,8 @@ impl Gossip {
     pub(super) fn send_membership(&mut self, receiver: NodeId) {
         let updates = self.swim.membership_updates();
         for payload in fragment(BroadcastPayload { updates, ..BroadcastPayload::default() }) {
-            // The range names the members that the receiver relays the packet to: none.
-            let packet = Packet::Broadcast(RelayRange::empty(), payload);
+            // The range names the members that the receiver forwards the packet to: none.
+            let packet = Packet::Broadcast(BroadcastRange::empty(), payload);
             self.outputs.push(Output::Send(receiver, packet));
         }
     }

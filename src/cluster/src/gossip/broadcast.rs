@@ -2,15 +2,15 @@
 //!
 //! Broadcast by division of the ring (El-Ansary, Alima, Brand, Haridi, 2003): the sender divides the ring of the other
 //! members, sorted by id, into a few ranges. It sends the message to the first member of each range, which divides the
-//! rest of its range likewise. Every member gets one copy, after log(N) steps. A relay divides the range by its own
+//! rest of its range likewise. Every member gets one copy, after log(N) steps. A receiver divides the range by its own
 //! member list, so that members that only it knows are reached, too. One lost message would lose a range, so every
 //! broadcast is sent twice, with different random starts; anti-entropy repairs the rest.
 
 use fizz_model::{NodeId, Random};
 
 use super::{
+    broadcast_range::{BroadcastRange, ring_position},
     packet::{BroadcastPayload, DOT_BYTES_MAX, LISTS_BYTES_MAX, UPDATE_BYTES_MAX},
-    relay_range::{RelayRange, ring_position},
 };
 
 /// The number of ranges that one member divides its range into. A cluster of a thousand members is reached in three
@@ -20,14 +20,14 @@ pub const FAN_OUT: usize = 16;
 /// How many times every message is broadcast, in case packets are lost.
 pub const REDUNDANCY: usize = 2;
 
-/// The next receivers, each with the range that it relays the message to. `ring` is sorted.
+/// The next receivers, each with the range that it forwards the message to. `ring` is sorted.
 #[must_use]
-pub fn relay_targets(
+pub fn broadcast_targets(
     ring: &[NodeId],
     me: NodeId,
-    range: RelayRange,
+    range: BroadcastRange,
     random: &mut Random,
-) -> Vec<(NodeId, RelayRange)> {
+) -> Vec<(NodeId, BroadcastRange)> {
     let (first, count) = range.members(ring);
     let member = |index: usize| ring.get((first + index) % ring.len()).copied();
     let subrange_count = FAN_OUT.min(count);
@@ -43,19 +43,20 @@ pub fn relay_targets(
     let mut targets = vec![];
     for subrange in 0..subrange_count {
         let end = first_index(subrange + 1);
-        // This member needs no copy. If it is the first one of a range, the next one is the relay.
+        // This member needs no copy. If it is the first one of a range, the next one is the receiver.
         let mut members =
             (first_index(subrange)..end).filter_map(member).filter(|node| *node != me);
-        let Some(relay) = members.next() else { continue };
+        let Some(receiver) = members.next() else { continue };
         let last_position = match position(end) {
             Some(next) if end < count => next.wrapping_sub(1),
             _ => range.start.wrapping_add(range.length),
         };
-        let start = ring_position(relay);
-        targets.push((relay, RelayRange { start, length: last_position.wrapping_sub(start) }));
-        // The relay's range begins after its position, so it leaves out the other members at that position.
+        let start = ring_position(receiver);
+        targets
+            .push((receiver, BroadcastRange { start, length: last_position.wrapping_sub(start) }));
+        // The receiver's range begins after its position, so it leaves out the other members at that position.
         let left_out = members.take_while(|node| ring_position(*node) == start);
-        targets.extend(left_out.map(|node| (node, RelayRange::empty())));
+        targets.extend(left_out.map(|node| (node, BroadcastRange::empty())));
     }
     targets
 }
@@ -109,13 +110,13 @@ mod tests {
     fn broadcast(ring: &[NodeId], origin: NodeId, seed: u64) -> (BTreeMap<NodeId, usize>, usize) {
         let mut random = Random::new(seed);
         let mut copies = BTreeMap::new();
-        let mut pending = vec![(origin, RelayRange::all(ring, &mut random), 0)];
+        let mut pending = vec![(origin, BroadcastRange::all(ring, &mut random), 0)];
         let mut steps = 0;
         while let Some((node, range, step)) = pending.pop() {
             steps = steps.max(step);
-            for (relay, subrange) in relay_targets(ring, node, range, &mut random) {
-                *copies.entry(relay).or_default() += 1;
-                pending.push((relay, subrange, step + 1));
+            for (receiver, subrange) in broadcast_targets(ring, node, range, &mut random) {
+                *copies.entry(receiver).or_default() += 1;
+                pending.push((receiver, subrange, step + 1));
             }
         }
         (copies, steps)
@@ -165,19 +166,20 @@ mod tests {
     }
 
     #[test]
-    fn a_broadcast_reaches_a_member_that_only_a_relay_knows() {
+    fn a_broadcast_reaches_a_member_that_only_a_receiver_knows() {
         let origin_ring = ring(100, 3);
         let mut random = Random::new(1);
         let origin = origin_ring[0];
         let newcomer = NodeId(origin_ring[50].0 + 1);
-        let mut relay_ring = origin_ring.clone();
-        relay_ring.insert(51, newcomer);
+        let mut receiver_ring = origin_ring.clone();
+        receiver_ring.insert(51, newcomer);
         let mut copies = 0;
-        let mut pending = vec![(origin, RelayRange::all(&origin_ring, &mut random), &origin_ring)];
+        let mut pending =
+            vec![(origin, BroadcastRange::all(&origin_ring, &mut random), &origin_ring)];
         while let Some((node, range, ring)) = pending.pop() {
-            for (relay, subrange) in relay_targets(ring, node, range, &mut random) {
-                copies += usize::from(relay == newcomer);
-                pending.push((relay, subrange, &relay_ring));
+            for (receiver, subrange) in broadcast_targets(ring, node, range, &mut random) {
+                copies += usize::from(receiver == newcomer);
+                pending.push((receiver, subrange, &receiver_ring));
             }
         }
         assert_eq!(copies, 1);

@@ -1,4 +1,4 @@
-//! Broadcasts new writes and membership updates, and relays those of others (see [`super::broadcast`]).
+//! Broadcasts new writes and membership updates, and forwards those of others (see [`super::broadcast`]).
 //!
 //! If writes are too large or too many for packets, only their dots are announced. Receivers then fetch the writes from
 //! the sender over a stream.
@@ -9,11 +9,11 @@ use fizz_model::{NodeId, Now};
 
 use super::{
     Gossip,
-    broadcast::{REDUNDANCY, fragment, relay_targets},
+    broadcast::{REDUNDANCY, broadcast_targets, fragment},
+    broadcast_range::BroadcastRange,
     exchange::split_oversized,
     output::Output,
     packet::{BroadcastPayload, Packet},
-    relay_range::RelayRange,
 };
 use crate::{
     state::{ClusterState, Dot, EncodingVersion, Write},
@@ -29,17 +29,17 @@ impl Gossip {
     pub(super) fn handle_broadcast(
         &mut self,
         sender: NodeId,
-        range: RelayRange,
+        range: BroadcastRange,
         payload: BroadcastPayload,
         state: &mut Arc<ClusterState>,
         now: Now,
     ) {
-        // An announcement promises that its sender has the write. So this member relays an announcement only once it has the write
+        // An announcement promises that its sender has the write. So this member forwards an announcement only once it has the write
         // itself.
         let (known, missing): (Vec<Dot>, Vec<Dot>) =
             payload.announcements.iter().partition(|dot| state.has_seen(**dot));
-        let relayed = BroadcastPayload { announcements: known, ..payload.clone() };
-        self.relay(range, &relayed, Output::Send);
+        let forwarded = BroadcastPayload { announcements: known, ..payload.clone() };
+        self.forward(range, &forwarded, Output::Send);
         for dot in missing {
             self.fetches.add_announcement(dot, range, now.monotonic);
             self.start_fetch(sender, now);
@@ -77,37 +77,37 @@ impl Gossip {
     ) {
         for payload in fragment(payload) {
             for _ in 0..REDUNDANCY {
-                let range = RelayRange::all(self.swim.living_members(), &mut self.random);
-                self.relay(range, &payload, output);
+                let range = BroadcastRange::all(self.swim.living_members(), &mut self.random);
+                self.forward(range, &payload, output);
             }
         }
     }
 
-    /// Sends a payload to the members that relay it within a range.
-    fn relay(
+    /// Sends a payload to the members that forward it within a range.
+    fn forward(
         &mut self,
-        range: RelayRange,
+        range: BroadcastRange,
         payload: &BroadcastPayload,
         output: fn(NodeId, Packet) -> Output,
     ) {
         if payload.is_empty() {
             return;
         }
-        for (relay, range) in
-            relay_targets(self.swim.living_members(), self.me, range, &mut self.random)
+        for (receiver, range) in
+            broadcast_targets(self.swim.living_members(), self.me, range, &mut self.random)
         {
-            self.outputs.push(output(relay, Packet::Broadcast(range, payload.clone())));
+            self.outputs.push(output(receiver, Packet::Broadcast(range, payload.clone())));
         }
     }
 
-    /// Relays the announcements whose writes have arrived since.
-    pub(super) fn relay_fetched_announcements(&mut self, state: &ClusterState) {
+    /// Forwards the announcements whose writes have arrived since.
+    pub(super) fn forward_fetched_announcements(&mut self, state: &ClusterState) {
         for (dot, ranges) in self.fetches.take_arrived(|dot| state.has_seen(dot)) {
             let payload =
                 BroadcastPayload { announcements: vec![dot], ..BroadcastPayload::default() };
             ranges
                 .into_iter()
-                .for_each(|range| self.relay(range, &payload, Output::SendAfterPersist));
+                .for_each(|range| self.forward(range, &payload, Output::SendAfterPersist));
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Tracks fetches, and the announcements that wait for them.
 //!
 //! A *fetch* downloads the missing writes from another member over a stream. An *announcement* is a broadcast with only
-//! a dot, for a write that is too large for a packet. A member relays it once it has fetched the write.
+//! a dot, for a write that is too large for a packet. A member forwards it once it has fetched the write.
 
 use std::collections::BTreeMap;
 
 use fizz_model::{Millis, MonotonicTime, NodeId};
 
-use super::relay_range::RelayRange;
+use super::broadcast_range::BroadcastRange;
 use crate::state::{Dot, Write};
 
 /// How long an announcement waits for its write. After that, anti-entropy must find the write.
@@ -41,8 +41,8 @@ pub(super) struct Fetch {
 #[derive(Clone, Debug)]
 struct Announcement {
     received_at: MonotonicTime,
-    /// The ranges of node ids to relay the announcement in.
-    ranges: Vec<RelayRange>,
+    /// The ranges of node ids to forward the announcement in.
+    ranges: Vec<BroadcastRange>,
 }
 
 impl Fetches {
@@ -98,8 +98,8 @@ impl Fetches {
         self.active.remove(&peer)
     }
 
-    /// Adds an announcement, to be relayed within a range once its write has arrived.
-    pub(super) fn add_announcement(&mut self, dot: Dot, range: RelayRange, now: MonotonicTime) {
+    /// Adds an announcement, to be forwarded within a range once its write has arrived.
+    pub(super) fn add_announcement(&mut self, dot: Dot, range: BroadcastRange, now: MonotonicTime) {
         self.announcements
             .retain(|_, announcement| now < announcement.received_at + ANNOUNCEMENT_AGE_MAX);
         if self.announcements.len() >= ANNOUNCEMENTS_MAX {
@@ -116,7 +116,7 @@ impl Fetches {
     pub(super) fn take_arrived(
         &mut self,
         has_arrived: impl Fn(Dot) -> bool,
-    ) -> Vec<(Dot, Vec<RelayRange>)> {
+    ) -> Vec<(Dot, Vec<BroadcastRange>)> {
         let arrived: Vec<Dot> =
             self.announcements.keys().copied().filter(|dot| has_arrived(*dot)).collect();
         let mut taken = vec![];

@@ -7,7 +7,7 @@
 //!
 //! Join tokens and the cluster's keys are part of this module, too.
 //!
-//! A member sends its own writes and its version vector only after they are durable. It may relay writes of others
+//! A member sends its own writes and its version vector only after they are durable. It may forward writes of others
 //! before that, as their writers have them on disk.
 
 mod clock;
@@ -25,7 +25,7 @@ mod keyring;
 mod packet;
 mod packet_codec;
 mod seal;
-mod relay_range;
+mod broadcast_range;
 mod secret;
 mod broadcast;
 mod startup;
@@ -39,7 +39,8 @@ use std::{
     sync::Arc,
 };
 
-pub use broadcast::{FAN_OUT, REDUNDANCY, fragment, relay_targets};
+pub use broadcast::{FAN_OUT, REDUNDANCY, broadcast_targets, fragment};
+pub use broadcast_range::BroadcastRange;
 pub use clock::Clock;
 pub use input::{Fetched, Input};
 pub use keyring::{Epoch, Key, Keyring};
@@ -48,7 +49,6 @@ pub use packet::{
     AckPayload, BroadcastPayload, BucketDigest, BucketVersions, PACKET_BYTES_MAX, Packet,
 };
 pub use packet_codec::PacketError;
-pub use relay_range::RelayRange;
 pub use seal::{AuthorizedSender, PacketOpener, PacketSealer, RejectReason, SEAL_BYTES};
 pub use secret::ClusterSecret;
 pub use stream_messages::{
@@ -164,7 +164,7 @@ impl Gossip {
             Input::Tick => self.handle_swim(swim::Input::Tick, now),
         }
         self.advance_startup(state, now);
-        self.relay_fetched_announcements(state);
+        self.forward_fetched_announcements(state);
         std::mem::take(&mut self.outputs)
     }
 

@@ -2,7 +2,7 @@
 
 use fizz_model::NodeId;
 
-use super::{clock::Clock, relay_range::RelayRange};
+use super::{broadcast_range::BroadcastRange, clock::Clock};
 use crate::{
     state::{BucketSet, Digest, Dot, VersionVector, WriterId, decode_dot},
     swim::{MembershipUpdate, Message, MessageKind},
@@ -30,8 +30,8 @@ pub(super) const WRITE_BYTES_MAX: usize = LISTS_BYTES_MAX - 2;
 pub enum Packet {
     /// A message of the failure detector. An ack also carries an [`AckPayload`].
     Swim(Message, Option<AckPayload>),
-    /// A broadcast to all members in a range of node ids. The receiver relays it within the range.
-    Broadcast(RelayRange, BroadcastPayload),
+    /// A broadcast to all members in a range of node ids. The receiver forwards it within the range.
+    Broadcast(BroadcastRange, BroadcastPayload),
     /// Step 1 of anti-entropy: the digests of the sender's version vector.
     Compare {
         /// The number of the exchange, chosen by its initiator.

@@ -9,11 +9,11 @@ use fizz_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    broadcast_range::BroadcastRange,
     clock::Clock,
     packet::{
         AckPayload, BroadcastPayload, BucketDigest, BucketVersions, PACKET_BYTES_MAX, Packet,
     },
-    relay_range::RelayRange,
 };
 use crate::{
     state::{BucketSet, Digest, Dot, WriterId},
@@ -167,7 +167,7 @@ impl From<PacketForm> for Packet {
             PacketForm::Broadcast(start, length, forms, writes, announcements) => {
                 let announcements = announcements.into_iter().map(Dot::from).collect();
                 let payload = BroadcastPayload { updates: updates(forms), writes, announcements };
-                Self::Broadcast(RelayRange { start, length }, payload)
+                Self::Broadcast(BroadcastRange { start, length }, payload)
             }
             PacketForm::Compare(number, restarted_writer, short_digests) => {
                 let restarted_writer =
@@ -319,7 +319,7 @@ mod tests {
                 incarnation: Incarnation(2),
             }),
             without_updates(MessageKind::Nack { probe_number: 128 }),
-            Packet::Broadcast(RelayRange { start: 1, length: u32::MAX }, payload),
+            Packet::Broadcast(BroadcastRange { start: 1, length: u32::MAX }, payload),
             Packet::Compare {
                 number: 2,
                 restarted_writer: Some(WriterId(5)),

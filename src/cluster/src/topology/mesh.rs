@@ -13,7 +13,7 @@ use super::{
     addresses::gateway,
     blocks::{BlockClaim, Blocks},
     mesh_node::MeshNode,
-    relays::{cannot_reach_each_other, relays},
+    peer_relays::{cannot_reach_each_other, peer_relays},
 };
 
 /// The overhead of WireGuard for each packet, over IPv6: 40 + 8 + 32 bytes (the WireGuard paper, section 5.4.6).
@@ -35,9 +35,9 @@ pub struct Peer {
     pub announced_endpoints: Vec<SocketAddr>,
     /// Whether it is behind a NAT: others see it at another endpoint than it announces.
     pub behind_nat: bool,
-    /// WireGuard's allowed IPs: its own addresses, and those of the nodes for which it is the relay.
+    /// WireGuard's allowed IPs: its own addresses, and those of the nodes for which it is the peer relay.
     pub allowed_ips: BTreeSet<IpNet>,
-    /// The relay to this peer, if there is no direct path.
+    /// The peer relay to this peer, if there is no direct path.
     pub relay: Option<NodeId>,
 }
 
@@ -58,12 +58,12 @@ pub struct Mesh {
     pub routes: BTreeSet<IpNet>,
     /// Whether this node is behind a NAT: others see its device at another endpoint than it announces.
     pub behind_nat: bool,
-    /// The nodes that this one cannot reach directly or through a relay.
+    /// The nodes that this one cannot reach directly or through a peer relay.
     pub unreachable: BTreeSet<NodeId>,
 }
 
 impl Mesh {
-    /// The configuration of the node `me`. `unreachable`: nodes that cannot be relays now.
+    /// The configuration of the node `me`. `unreachable`: nodes that cannot be peer relays now.
     #[must_use]
     pub fn for_node(
         plan: &AddressLayout,
@@ -87,7 +87,7 @@ impl Mesh {
         for key in nodes.iter().filter_map(|node| node.key) {
             *key_counts.entry(key).or_default() += 1;
         }
-        let relays = relays(me, nodes, unreachable);
+        let relays = peer_relays(me, nodes, unreachable);
         let my_node = nodes.iter().find(|node| node.id == me);
         let mut relayed: BTreeMap<NodeId, BTreeSet<IpNet>> = BTreeMap::new();
         for node in nodes.iter().filter(|node| node.id != me) {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use fizz_model::{
     TimeZone,
     spec::{
-        BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec, S3Options,
+        BackupCommand, BackupCredential, BackupRepository, BackupRepositoryKind, BackupSpec,
+        S3Options,
     },
 };
 
@@ -52,7 +53,7 @@ pub(super) fn decode(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<B
         time_zone: time_zone.unwrap_or_else(TimeZone::utc),
         secrets,
         keep: keep(&cursor.key("keep")),
-        before: hook(&cursor.key("before"), names),
+        before: before_command(&cursor.key("before"), names),
         pause_timeout: pause_timeout.unwrap_or(BackupSpec::PAUSE_TIMEOUT),
         repository: repository?,
     })
@@ -127,7 +128,7 @@ fn keep(cursor: &Cursor<'_>) -> BTreeMap<&'static str, u32> {
 }
 
 /// The command that runs in a service's container before each backup, such as a database dump.
-fn hook(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupHook> {
+fn before_command(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupCommand> {
     let cursor = mapping_with_keys(cursor, &["command", "service", "user"]);
     cursor.node()?;
     let service = cursor.key("service");
@@ -145,7 +146,7 @@ fn hook(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupHook> {
         service.error("is missing; specify the service whose container runs the command");
     }
     let service = names.service(service.text()?, &service)?;
-    Some(BackupHook { service, command: words, user: cursor.key("user").string() })
+    Some(BackupCommand { service, command: words, user: cursor.key("user").string() })
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     dns_records::set_challenge,
-    hook::{Hook, HookError, RUN_TIMEOUT},
+    job_run::{JobError, JobRun, RUN_TIMEOUT},
     mesh::RESOLV_CONF,
 };
 
@@ -77,7 +77,7 @@ impl DnsRecord {
     }
 
     /// Publishes the record, and waits until its name servers have it. Both together may take as long as one run.
-    pub(super) async fn present(&self, store: &CertificateStore) -> Result<(), HookError> {
+    pub(super) async fn present(&self, store: &CertificateStore) -> Result<(), JobError> {
         let started = Instant::now();
         self.run(store, PRESENT).await?;
         let provider = if self.job.is_some() { None } else { provider_kind(store, &self.name) };
@@ -107,7 +107,7 @@ impl DnsRecord {
         }
     }
 
-    async fn run(&self, store: &CertificateStore, verb: &str) -> Result<(), HookError> {
+    async fn run(&self, store: &CertificateStore, verb: &str) -> Result<(), JobError> {
         let set_command = |definition: &mut Map<String, Value>| {
             definition.insert("command".to_owned(), json!([verb, self.name, self.value]));
         };
@@ -116,10 +116,10 @@ impl DnsRecord {
             let changed =
                 set_challenge(&node.view(), vault, (&self.name, &self.value), verb == PRESENT)
                     .await;
-            return changed.map_err(HookError::Failed);
+            return changed.map_err(JobError::Failed);
         };
-        let hook = Hook { job, node, runtime: &**runtime, vault };
-        hook.run(set_command, &CancellationToken::new()).await
+        let job_run = JobRun { job, node, runtime: &**runtime, vault };
+        job_run.run(set_command, &CancellationToken::new()).await
     }
 }
 

@@ -20,7 +20,7 @@ use super::{
     store::CertificateStore,
     wildcards::Wildcards,
 };
-use crate::hook::HookError;
+use crate::job_run::JobError;
 
 /// How long an order may take. It ends well before its claim does.
 const ORDER_TIMEOUT: Duration = Duration::from_millis(ORDER_TIME_MAX.0 - 30_000);
@@ -112,7 +112,7 @@ impl OrderJob {
 
     async fn obtain(&mut self, issuer: &Issuer) -> Result<Bundle, Abort> {
         let host = self.key.name.clone();
-        let dns_hook = match issuer {
+        let dns_job = match issuer {
             Issuer::Acme { dns_hook } => dns_hook,
             Issuer::Authority(key) => {
                 let authority = self.store.stored_bundle(key).map_err(OrderError::other)?;
@@ -128,7 +128,7 @@ impl OrderJob {
                 OrderError::new(OrderProblem::NameRefused, "it is not a public DNS name").into()
             );
         }
-        match dns_hook {
+        match dns_job {
             Some(job) => self.prove_by_dns(&account, Publisher::Job(job)).await,
             None if self.uses_provider() => self.prove_in_zone(&account).await,
             None => Ok(self.prove_by_proxy(&account).await?),
@@ -219,11 +219,11 @@ impl OrderJob {
             let record = self.dns_record.insert(record);
             match record.present(&self.store).await {
                 Ok(()) => {}
-                Err(HookError::Elsewhere(node)) => {
+                Err(JobError::Elsewhere(node)) => {
                     self.dns_record = None;
                     return Err(Abort::Elsewhere(node));
                 }
-                Err(HookError::Failed(why)) => {
+                Err(JobError::Failed(why)) => {
                     return Err(OrderError::new(OrderProblem::DnsRecord, why).into());
                 }
             }

@@ -127,7 +127,7 @@ impl DaemonChecks {
     /// Whether a member has just answered a ping of the failure detector, or answers one now.
     pub(super) async fn answers_udp(&self, id: NodeId) -> bool {
         let view = self.admin.view();
-        // Two nodes behind NATs need no direct path: other members probe for them, and relay the mesh.
+        // Two nodes behind NATs need no direct path: other members probe for them, and act as peer relays.
         if is_behind_nat(&view.state, self.me) && is_behind_nat(&view.state, id) {
             return view.unreachable_state(id).is_none();
         }

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use crate::{
     duty::Duty,
-    hook::{Hook, HookError},
+    job_run::{JobError, JobRun},
     node_handle::NodeHandle,
     services::Services,
     shared_vault::SharedVault,
@@ -85,15 +85,15 @@ impl AddressJobs {
                 variables.insert("FIZZ_NODE".to_owned(), json!(name));
             }
         };
-        let hook =
-            Hook { job: &due.job, node: &self.node, runtime: &*self.runtime, vault: &self.vault };
-        hook.run(add_variables, stop).await.map_err(|error| match error {
-            HookError::Elsewhere(node) => format!(
+        let job_run =
+            JobRun { job: &due.job, node: &self.node, runtime: &*self.runtime, vault: &self.vault };
+        job_run.run(add_variables, stop).await.map_err(|error| match error {
+            JobError::Elsewhere(node) => format!(
                 "{}: it can run only on node {}, which has its image or its data",
                 due.job,
                 self.node.view().name_of(node)
             ),
-            HookError::Failed(why) => why,
+            JobError::Failed(why) => why,
         })
     }
 }

@@ -79,8 +79,7 @@ impl HostStats {
         let nodes = view.state.nodes().iter();
         let names: BTreeMap<_, _> =
             nodes.filter_map(|(_, node)| Some((node.mesh.as_ref()?.key, &node.name))).collect();
-        // Peers without allowed IPs are reached through a relay (another node that forwards their packets), so this
-        // device sends nothing to them.
+        // Peers without allowed IPs are reached through a peer relay, so this device sends nothing to them.
         let direct_peers = peers.into_iter().filter(|peer| !peer.allowed_ips.is_empty());
         let mesh_peers = direct_peers.filter_map(|peer| {
             Some(MeshPeer {

@@ -33,7 +33,7 @@ pub(super) async fn check(
 }
 
 /// A route that is wider than the range loses against the mesh's routes. That is harmless, unless the machine itself has
-/// an address in the range, as its neighbours then have such addresses, too.
+/// an address in the range, as the other hosts of that network then have such addresses, too.
 fn may_conflict(plan: &AddressLayout, route: &HostRoute, is_machine_in_range: bool) -> bool {
     let ranges = [IpNet::V4(plan.overlay()), IpNet::V6(plan.cluster_ipv6_prefix())];
     let is_wider =

@@ -57,7 +57,7 @@ pub use resource::{
 pub use secret_reference::SecretReference;
 pub use security::{DEFAULT_CAPABILITIES, NamespaceMode, Security};
 pub use volume_backup::{
-    BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec, S3Options,
+    BackupCommand, BackupCredential, BackupRepository, BackupRepositoryKind, BackupSpec, S3Options,
 };
 pub use x_fizz::{
     Affinity, ConcurrencyPolicy, CronSpec, ExportSpec, IngressSpec, JobSpec, MissedRunPolicy,

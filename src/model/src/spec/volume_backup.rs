@@ -18,7 +18,7 @@ pub struct BackupSpec {
     /// The number of snapshots to keep by each rule of [`BackupSpec::KEEP_RULES`]. If empty, all are kept.
     pub keep: BTreeMap<&'static str, u32>,
     /// The command that writes a dump. With it, containers are not paused.
-    pub before: Option<BackupHook>,
+    pub before: Option<BackupCommand>,
     /// How long containers may be paused.
     pub pause_timeout: Millis,
 }
@@ -32,7 +32,7 @@ impl BackupSpec {
 
 /// `before`: a command that runs in a container before each backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackupHook {
+pub struct BackupCommand {
     /// The service in whose container it runs.
     pub service: ServiceName,
     /// The program and its arguments.

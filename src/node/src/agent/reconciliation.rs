@@ -51,7 +51,7 @@ struct AppliedSteps {
 }
 
 /// How much later than a partial pass the full one follows, for each of the project's services and containers and at
-/// most. It finds the effects of a change on services that are not its neighbours.
+/// most. It finds the effects of a change on the services that the partial pass has left out.
 const FULL_PASS_DELAY_PER_ITEM: Millis = Millis(5);
 const FULL_PASS_DELAY_MAX: Millis = Millis::from_secs(5);
 

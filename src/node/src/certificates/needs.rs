@@ -4,7 +4,7 @@
 //! node claims it, and each further node waits [`ORDER_TIME_MAX`] longer than the previous one. So a node that dies, or
 //! cannot order, only delays the certificate.
 //!
-//! A *claim* is a lease on an order, stored in the certificate's record. A *DNS hook* is a user's job that publishes
+//! A *claim* is a lease on an order, stored in the certificate's record. A *DNS job* is a user's job that publishes
 //! the TXT record of a DNS-01 challenge.
 
 use std::{
@@ -70,17 +70,17 @@ impl CertificateSource {
     pub fn of(
         state: &ClusterState,
         host: &HostName,
-        dns_hook: Option<ServiceKey>,
+        dns_job: Option<ServiceKey>,
         now: WallTime,
     ) -> Self {
-        Self::from_added(&added_certificates(state, now), state, host, dns_hook)
+        Self::from_added(&added_certificates(state, now), state, host, dns_job)
     }
 
     fn from_added(
         added: &[(&CertificateId, &[HostName])],
         state: &ClusterState,
         host: &HostName,
-        dns_hook: Option<ServiceKey>,
+        dns_job: Option<ServiceKey>,
     ) -> Self {
         let of_kind = |kind| added.iter().filter(move |(key, _)| key.kind == kind);
         let covering = of_kind(CertificateKind::UserProvided)
@@ -95,7 +95,7 @@ impl CertificateSource {
             (None, Some((key, _))) => Self::Ordered(Issuer::Authority((*key).clone())),
             (None, None)
                 if host.wildcard_domain().is_some()
-                    && dns_hook.is_none()
+                    && dns_job.is_none()
                     && provider_of(state, host).is_none() =>
             {
                 Self::NoDnsHook
@@ -103,7 +103,7 @@ impl CertificateSource {
             (None, None) if state.secrets().get(&SecretPath::AcmeAccount).is_none() => {
                 Self::NoAccount
             }
-            (None, None) => Self::Ordered(Issuer::Acme { dns_hook }),
+            (None, None) => Self::Ordered(Issuer::Acme { dns_hook: dns_job }),
         }
     }
 
@@ -162,10 +162,10 @@ impl NodeView {
         for deployed in deployed_routes(&self.projects) {
             let route = deployed.route;
             let Some(host) = route.certificate_host() else { continue };
-            let (services, dns_hook) = hosts.entry(host.clone()).or_default();
+            let (services, dns_job) = hosts.entry(host.clone()).or_default();
             let project = deployed.service.project.clone();
-            let own_hook = route.dns_hook.clone().map(|service| ServiceKey { project, service });
-            *dns_hook = dns_hook.take().or(own_hook);
+            let own_job = route.dns_hook.clone().map(|service| ServiceKey { project, service });
+            *dns_job = dns_job.take().or(own_job);
             services.insert(deployed.service);
         }
         if let Some(console) = self.state.console() {
@@ -174,11 +174,11 @@ impl NodeView {
         let added = added_certificates(&self.state, now);
         let mut needs: BTreeMap<HostName, HttpsHost> = BTreeMap::new();
         // Wildcards come first, as `*` sorts before the characters of labels.
-        for (host, (services, dns_hook)) in hosts {
+        for (host, (services, dns_job)) in hosts {
             let parent = host.as_str().split_once('.').map_or("", |(_, parent)| parent);
             let wildcard = needs.get_key_value(format!("*.{parent}").as_str());
             let source = match (
-                CertificateSource::from_added(&added, &self.state, &host, dns_hook),
+                CertificateSource::from_added(&added, &self.state, &host, dns_job),
                 wildcard,
             ) {
                 (own @ CertificateSource::Covered(_), _) => own,

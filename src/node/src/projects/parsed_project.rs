@@ -280,7 +280,7 @@ impl ParsedProject {
     }
 
     /// A service, and the others that may be waiting for one of its containers to start or to stop.
-    pub(crate) fn with_neighbours(&self, service: &ServiceName) -> Vec<ServiceName> {
+    pub(crate) fn with_waiting_services(&self, service: &ServiceName) -> Vec<ServiceName> {
         let spec = self.spec.services.get(service);
         let mut services = spec.map_or(vec![], |spec| reconcile::services_needed_to_plan(spec));
         services.extend(self.readers_of(service).iter().cloned());

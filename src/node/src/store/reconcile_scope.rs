@@ -12,7 +12,7 @@ pub(crate) const BATCH_MAX: usize = 64;
 
 impl Store {
     /// Whether single services of a project are reconciled without the others. Singletons, groups and the
-    /// successors of renamed services wait for containers that are not their neighbours.
+    /// successors of renamed services wait for containers that such a pass leaves out.
     pub(crate) fn has_partial_passes(&self, project: &ProjectName) -> bool {
         let Some(parsed) = self.projects.get(project) else { return false };
         let containers = self.containers.of_project(project).take(BATCH_MAX).count();
@@ -33,7 +33,7 @@ impl Store {
     pub(super) fn enqueue_service(&mut self, ServiceKey { project, service }: &ServiceKey) {
         match self.projects.get(project) {
             Some(parsed) if self.has_partial_passes(project) => {
-                let services = parsed.with_neighbours(service);
+                let services = parsed.with_waiting_services(service);
                 self.work_queue.schedule_services(project, services, MonotonicTime(0));
             }
             Some(_) | None => self.work_queue.enqueue(project),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use fizz_cluster::{
     gossip::{
-        AuthorizedSender, BroadcastPayload, Epoch, Key, Keyring, Packet, PacketOpener,
-        PacketSealer, RelayRange,
+        AuthorizedSender, BroadcastPayload, BroadcastRange, Epoch, Key, Keyring, Packet,
+        PacketOpener, PacketSealer,
     },
     secrets::{self, LockKeys, WrappingKeys},
     state::{
@@ -93,7 +93,7 @@ fn receive_with_key(epoch: u32) -> Reception {
     let update = sender_state.write(change, now.wall);
     let writes = update.writes().iter().map(|write| encode_write(write).unwrap()).collect();
     let payload = BroadcastPayload { writes, ..BroadcastPayload::default() };
-    let packet = Packet::Broadcast(RelayRange::empty(), payload).encode().unwrap();
+    let packet = Packet::Broadcast(BroadcastRange::empty(), payload).encode().unwrap();
     let mut state = ClusterState::new(WriterId(1));
     for (id, record) in [(ME, record("here", 1, 2)), (OTHER, record("there", 2, 1))] {
         let _update = state.write(Change::Node(id, Some(Arc::new(record))), now.wall);

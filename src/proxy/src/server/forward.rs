@@ -147,7 +147,7 @@ impl Forward<'_> {
         // hyper answers `Expect` itself. CGI would turn `Proxy` into the variable `HTTP_PROXY` (httpoxy).
         headers::remove_hop_by_hop(headers, |name| {
             matches!(name, "expect" | "proxy")
-                || !self.origin.is_relayed && headers::is_forwarding(name)
+                || !self.origin.is_from_trusted_proxy && headers::is_forwarding(name)
         });
         headers.reserve(8);
         headers.insert(HOST, self.host_header()?);

@@ -111,18 +111,22 @@ pub(super) struct Origin {
     /// The scheme that the client has used.
     pub(super) scheme: Scheme,
     /// Whether the peer is a trusted proxy.
-    pub(super) is_relayed: bool,
+    pub(super) is_from_trusted_proxy: bool,
 }
 
 impl Origin {
     pub(super) fn of_peer(downstream: &Downstream) -> Self {
-        Self { client: downstream.peer.ip(), scheme: downstream.scheme, is_relayed: false }
+        Self {
+            client: downstream.peer.ip(),
+            scheme: downstream.scheme,
+            is_from_trusted_proxy: false,
+        }
     }
 
     /// If the peer is trusted, reads `X-Forwarded-For` from the right. The first untrusted address is the client.
     pub(super) fn resolve(mut self, headers: &HeaderMap, trusted: &Ranges) -> Self {
-        self.is_relayed = trusted.contains(self.client);
-        if !self.is_relayed {
+        self.is_from_trusted_proxy = trusted.contains(self.client);
+        if !self.is_from_trusted_proxy {
             return self;
         }
         for address in elements(headers, &X_FORWARDED_FOR).rev().map_while(parse_address) {
@@ -141,7 +145,7 @@ impl Origin {
     /// Tells the backend about the client. The forwarding headers of a peer that is not trusted must have been removed.
     pub(super) fn add_headers(self, headers: &mut HeaderMap, downstream: &Downstream, host: &Host) {
         let peer = &downstream.peer_header;
-        let client = if self.is_relayed {
+        let client = if self.is_from_trusted_proxy {
             append(headers, &X_FORWARDED_FOR, peer.as_bytes());
             HeaderValue::try_from(self.client.to_string()).unwrap_or_else(|_| peer.clone())
         } else {
@@ -152,8 +156,10 @@ impl Origin {
         // the client has written there. So it gets one element, which agrees with the other headers.
         let (open, close): (&[u8], &[u8]) =
             if self.client.is_ipv6() { (b"\"[", b"]\"") } else { (b"", b"") };
-        let authority =
-            self.is_relayed.then(|| elements(headers, &X_FORWARDED_HOST).next()).flatten();
+        let authority = self
+            .is_from_trusted_proxy
+            .then(|| elements(headers, &X_FORWARDED_HOST).next())
+            .flatten();
         let authority = authority.filter(|text| Authority::try_from(*text).is_ok());
         let authority = authority.unwrap_or(host.authority.as_bytes());
         let scheme = self.scheme.as_str().as_bytes();
@@ -224,8 +230,11 @@ mod tests {
             ("10.0.0.1", "192.0.2.7, unknown", "10.0.0.1"),
         ] {
             let headers = HeaderMap::from_iter([(X_FORWARDED_FOR.clone(), list.parse().unwrap())]);
-            let origin =
-                Origin { client: peer.parse().unwrap(), scheme: Scheme::Http, is_relayed: false };
+            let origin = Origin {
+                client: peer.parse().unwrap(),
+                scheme: Scheme::Http,
+                is_from_trusted_proxy: false,
+            };
             assert_eq!(origin.resolve(&headers, &trusted).client.to_string(), client, "{list}");
         }
     }

@@ -261,7 +261,7 @@ async fn a_broken_transfer_goes_on_at_the_same_node_if_no_other_has_the_blob() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_nodes_get_an_image_though_a_holder_or_a_relay_fails_in_the_middle() {
+async fn all_nodes_get_an_image_though_a_holder_or_a_forwarder_fails_in_the_middle() {
     let layer = noise(1, 2 * MIB);
     for fault in [Fault::Death, Fault::Stall, Fault::Corruption] {
         for failing in [vec![0], vec![1, 2, 3]] {

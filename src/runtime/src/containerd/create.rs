@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{CreateContainer, MountedFile, RuntimeError, RuntimeId, labels};
 
-/// containerd's shim, the process that runs and monitors a container.
+/// containerd's shim, the process that runs and supervises a container.
 pub(super) const SHIM: &str = "io.containerd.runc.v2";
 
 /// The default grace period for stopping a container, as in Docker.

@@ -143,7 +143,7 @@ impl Runtime for Docker {
             })?;
             let live_restore = match engine.flavour {
                 Flavour::Docker => info.live_restore_enabled.unwrap_or(false),
-                // Each container has a monitor process of its own, and does not need the service.
+                // Each container has a conmon process of its own, and does not need the service.
                 Flavour::Podman => true,
             };
             Ok(RuntimeInfo {

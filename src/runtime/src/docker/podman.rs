@@ -56,7 +56,7 @@ pub(super) fn convert_inspect_response(
 /// Docker's name for a state of a container.
 pub(super) fn docker_state(state: &str) -> &str {
     match state {
-        // The process has ended, and its monitor (conmon) has not cleaned up yet.
+        // The process has ended, and its conmon has not cleaned up yet.
         "stopped" => "exited",
         "configured" | "initialized" => "created",
         _ => state,

@@ -41,7 +41,7 @@ const QUEUED_INPUTS_MAX: usize = 64;
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
-/// Podman is sent a terminal's last size a second time after this delay. If its monitor (conmon up to 2.1.6) reads two
+/// Podman is sent a terminal's last size a second time after this delay. If its conmon (up to 2.1.6) reads two
 /// sizes at once, it applies the first one twice, and never the second.
 const RESIZE_REPEAT_DELAY: Duration = Duration::from_millis(200);
 

@@ -8,7 +8,7 @@ mod encoding_versions;
 use fizz_model::NodeId;
 use proptest::prelude::*;
 
-use super::{BroadcastPayload, Packet, RelayRange, fragment};
+use super::{BroadcastPayload, BroadcastRange, Packet, fragment};
 use crate::state::{Dot, WriterId};
 use crate::swim::{Incarnation, MemberClaim, MembershipUpdate};
 use cluster::{TestCluster, broadcast_writes, exchanged_writes};
@@ -229,7 +229,7 @@ proptest! {
         let payload = BroadcastPayload { updates: vec![update; updates], announcements: vec![dot; announcements], writes };
         let mut joined = BroadcastPayload::default();
         for fragment in fragment(payload.clone()) {
-            let range = RelayRange { start: u32::MAX, length: u32::MAX };
+            let range = BroadcastRange { start: u32::MAX, length: u32::MAX };
             prop_assert!(Packet::Broadcast(range, fragment.clone()).encode().is_ok());
             joined.updates.extend(fragment.updates);
             joined.announcements.extend(fragment.announcements);

@@ -172,7 +172,7 @@ impl ClientView<'_> {
             }
         }
         if replica_sets.is_empty() {
-            replica_sets.extend(self.neighbours_named(name));
+            replica_sets.extend(self.reachable_services_named(name));
         }
         if !replica_sets.is_empty() {
             return Some(self.answer_addresses(&replica_sets, SoaZone::Root));
@@ -212,13 +212,13 @@ impl ClientView<'_> {
     }
 
     /// The services of any project that have this name and share a network with the client.
-    fn neighbours_named(&self, name: &str) -> impl Iterator<Item = ReplicaSet> {
+    fn reachable_services_named(&self, name: &str) -> impl Iterator<Item = ReplicaSet> {
         let services = self.zone.plain_names.get(name).into_iter().flatten().copied();
-        let neighbours = services.filter(|service| {
+        let reachable = services.filter(|service| {
             let networks = &self.zone.services[*service].networks;
             networks.iter().any(|network| self.shares_network(*network))
         });
-        neighbours.map(ReplicaSet::Service)
+        reachable.map(ReplicaSet::Service)
     }
 
     fn is_cluster_range(&self, range: IpNet) -> bool {

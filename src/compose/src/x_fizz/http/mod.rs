@@ -136,8 +136,8 @@ pub(crate) fn needed_by_routes(settings: &Node) -> impl Iterator<Item = &str> {
         http.into_iter().flat_map(|node| node.as_list().unwrap_or(std::slice::from_ref(node)));
     let needed = routes.flat_map(|route| {
         let auth = route.get("forward_auth").filter(|auth| auth.get("project").is_none());
-        let hook = route.get("certificate").and_then(|certificate| certificate.get("dns"));
-        [auth.and_then(|auth| auth.get("service")), hook]
+        let dns_job = route.get("certificate").and_then(|certificate| certificate.get("dns"));
+        [auth.and_then(|auth| auth.get("service")), dns_job]
     });
     needed.flatten().filter_map(Node::as_text)
 }
@@ -187,7 +187,7 @@ fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> O
         request_headers: header_edits(&cursor.key("request_headers")),
         response_headers: header_edits(&cursor.key("response_headers")),
         filters,
-        dns_hook: dns_hook(&cursor.key("certificate"), has_host, tls, find_service),
+        dns_hook: dns_job(&cursor.key("certificate"), has_host, tls, find_service),
         source: cursor.key("from").keyword(&sources.map(|source| (source.as_str(), source))),
     };
     is_complete.then_some(route)
@@ -304,7 +304,7 @@ fn header_edits(cursor: &Cursor<'_>) -> HeaderEdits {
     edits
 }
 
-fn dns_hook(
+fn dns_job(
     certificate: &Cursor<'_>,
     has_host: bool,
     tls: RouteTls,

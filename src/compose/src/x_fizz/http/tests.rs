@@ -225,7 +225,7 @@ fn the_routes_of_an_override_file_replace_the_earlier_ones() {
 }
 
 #[test]
-fn a_selected_service_brings_its_dns_hook() {
+fn a_selected_service_brings_its_dns_job() {
     let text = file("expose: [80]", "{host: a.test, certificate: {dns: hook}}");
     assert_eq!(check_files(&[&text], &["web"]).0.unwrap().services.len(), 2);
 }

@@ -1,14 +1,14 @@
 //! Makes a backup of a volume or bind mount with restic.
 //!
 //! A first pass copies the data while containers run. Then the containers that can write to it are paused, and a last
-//! pass reads what has changed. So the snapshot is crash-consistent. If `x-fizz.backup` has a `before` hook, that
+//! pass reads what has changed. So the snapshot is crash-consistent. If `x-fizz.backup` has a `before` command, that
 //! command writes a dump instead, and one pass follows without a pause.
 
 use std::{collections::BTreeMap, sync::atomic::AtomicU64, time::Duration};
 
 use fizz_model::{
     Millis, ObservedContainer, ProjectName, RuntimeState, WallTime,
-    spec::{BackupHook, BackupSpec},
+    spec::{BackupCommand, BackupSpec},
 };
 use fizz_node::BackupSource;
 use fizz_runtime::{ExecRequest, labels};
@@ -35,7 +35,7 @@ use crate::{
 const ATTEMPTS_MAX: u32 = 3;
 
 /// The time limit of `before`.
-const HOOK_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const BEFORE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// What a backup is asked to be.
 pub(super) struct Order {
@@ -103,9 +103,9 @@ pub(super) async fn create(
             ..VolumeBackedUp::default()
         },
     };
-    let hook = configured.as_ref().and_then(|c| Some((&c.project.name, c.spec.before.as_ref()?)));
-    let summary = match hook {
-        Some((project, hook)) => backup.with_dump(project, hook).await?,
+    let before = configured.as_ref().and_then(|c| Some((&c.project.name, c.spec.before.as_ref()?)));
+    let summary = match before {
+        Some((project, before)) => backup.with_dump(project, before).await?,
         None => backup.with_pause().await.map_err(|error| backup.mention_pause(error))?,
     };
     let mark = backup.order.description.mark;
@@ -130,11 +130,11 @@ fn project_labels(data: &Data) -> BTreeMap<String, String> {
 }
 
 /// The container in which a backup's `before` runs.
-pub(super) async fn hook_container(
+pub(super) async fn before_container(
     context: &Context,
     source: &BackupSource,
     project: &ProjectName,
-    BackupHook { service, .. }: &BackupHook,
+    BackupCommand { service, .. }: &BackupCommand,
 ) -> Result<ObservedContainer, BackupError> {
     let containers = context.runtime.list_containers(context.me).await?;
     let replica = source.replica(&context.node.view());
@@ -180,13 +180,13 @@ impl Backup<'_> {
     async fn with_dump(
         &mut self,
         project: &ProjectName,
-        hook: &BackupHook,
+        before: &BackupCommand,
     ) -> Result<Summary, BackupError> {
         // A dump may fill empty data, but must not be written among files that are not the data.
         if self.order.requires_data && !self.data.is_empty().await? {
             self.judge().await?;
         }
-        self.run_hook(project, hook).await?;
+        self.run_before(project, before).await?;
         self.judge().await?;
         let path = self.data.path.clone();
         let size = tasks::blocking(move || written_files::size(&path)).await?;
@@ -203,25 +203,29 @@ impl Backup<'_> {
         Ok(summary)
     }
 
-    async fn run_hook(&self, project: &ProjectName, hook: &BackupHook) -> Result<(), BackupError> {
+    async fn run_before(
+        &self,
+        project: &ProjectName,
+        before: &BackupCommand,
+    ) -> Result<(), BackupError> {
         let runtime = &self.context.runtime;
-        let container = hook_container(self.context, self.source, project, hook).await?;
+        let container = before_container(self.context, self.source, project, before).await?;
         let failed = |why: String| BackupError::Other(format!("`before` failed: {why}"));
-        let command = hook.command.clone();
-        let user = hook.user.clone();
+        let command = before.command.clone();
+        let user = before.user.clone();
         let request = ExecRequest { command, user, ..ExecRequest::default() };
         let exec = runtime.exec(&container.runtime_id, request).await?;
         let redactors = Redactors::new(&self.context.node.views, &self.context.vault);
         let ended =
             commands::collect_output(exec.session, exec.exit_code, container.container, &redactors);
-        let Ok(ended) = timeout(HOOK_TIMEOUT, ended).await else {
+        let Ok(ended) = timeout(BEFORE_TIMEOUT, ended).await else {
             exec.kill.await?;
-            return Err(failed(format!("timed out after {} s", HOOK_TIMEOUT.as_secs())));
+            return Err(failed(format!("timed out after {} s", BEFORE_TIMEOUT.as_secs())));
         };
         let commands::CommandOutput { status, output } = ended?;
         if status != Some(0) {
             let status = status.map_or_else(|| "unknown".to_owned(), |status| status.to_string());
-            let is_denied = hook.user.is_some() && output.contains("Permission denied");
+            let is_denied = before.user.is_some() && output.contains("Permission denied");
             let advice = if is_denied {
                 "; a new volume belongs to root, so remove `user` or change the volume's owner"
             } else {

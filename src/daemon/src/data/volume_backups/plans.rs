@@ -8,7 +8,7 @@ use fizz_wire::{ActionPlan, ContainerAction, PlannedContainer};
 
 use super::{
     context::{Context, find_configured},
-    create::hook_container,
+    create::before_container,
     data::Data,
     error::BackupError,
     group_restore::GroupRestore,
@@ -28,10 +28,10 @@ pub(super) async fn backup(
     let mut plan = ActionPlan::default();
     let view = context.node.view();
     let configured = find_configured(&view, source);
-    if let Some((project, hook)) =
+    if let Some((project, before)) =
         configured.and_then(|it| Some((&it.project.name, it.spec.before.as_ref()?)))
     {
-        let container = hook_container(context, source, project, hook).await?;
+        let container = before_container(context, source, project, before).await?;
         plan.steps.push(format!("Fizz first runs the command of `before` in {}", container.name));
     } else {
         let users = data.users(&*context.runtime, context.me, None).await?;

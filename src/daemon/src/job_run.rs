@@ -23,7 +23,7 @@ const LOGS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a run did not succeed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum HookError {
+pub(crate) enum JobError {
     /// The job can run only on another node, which has its image or its data.
     #[error("it can run only on node {0}")]
     Elsewhere(NodeId),
@@ -32,27 +32,26 @@ pub(crate) enum HookError {
 }
 
 /// A job, and the services that run it.
-pub(crate) struct Hook<'a> {
+pub(crate) struct JobRun<'a> {
     pub(crate) job: &'a ServiceKey,
     pub(crate) node: &'a NodeHandle,
     pub(crate) runtime: &'a dyn Runtime,
     pub(crate) vault: &'a SharedVault,
 }
 
-impl Hook<'_> {
+impl JobRun<'_> {
     /// Runs the job until it ends or `stop` is cancelled, and removes its container. `edit` changes its definition.
     pub(crate) async fn run(
         &self,
         edit: impl FnOnce(&mut Map<String, Value>),
         stop: &CancellationToken,
-    ) -> Result<(), HookError> {
-        let failed =
-            |why: &dyn std::fmt::Display| HookError::Failed(format!("{}: {why}", self.job));
+    ) -> Result<(), JobError> {
+        let failed = |why: &dyn std::fmt::Display| JobError::Failed(format!("{}: {why}", self.job));
         let request = self.request(edit).ok_or_else(|| failed(&"it is not deployed"))?;
         let container = match self.node.request(Request::Run(Box::new(request))).await {
             Ok(Response::Recorded(container)) => container,
             Ok(_) => return Err(failed(&"the node returned no container id")),
-            Err(Refusal::Elsewhere(node)) => return Err(HookError::Elsewhere(node)),
+            Err(Refusal::Elsewhere(node)) => return Err(JobError::Elsewhere(node)),
             Err(error) => return Err(failed(&error)),
         };
         let result = stop.run_until_cancelled(self.wait_for_success(container)).await;

@@ -1,5 +1,5 @@
 //! Ranges of the ring: the members of the cluster, sorted by id. A broadcast names the range in which its receiver must
-//! relay it.
+//! forward it.
 
 use std::cmp::Ordering;
 
@@ -8,14 +8,14 @@ use fizz_model::{NodeId, Random};
 /// A range of positions in the ring, which may wrap around. A position is the leading 32 bits of an id, so
 /// several members can have the same position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RelayRange {
+pub struct BroadcastRange {
     /// The position before the first one of the range.
     pub start: u32,
     /// The number of positions.
     pub length: u32,
 }
 
-impl RelayRange {
+impl BroadcastRange {
     /// The whole ring, beginning at a random member. One position that no member has is left out, as a length
     /// cannot distinguish the whole ring from an empty range.
     #[must_use]
@@ -28,7 +28,7 @@ impl RelayRange {
         Self { start, length: u32::MAX }
     }
 
-    /// The empty range, for a message that its receiver does not relay.
+    /// The empty range, for a message that its receiver does not forward.
     #[must_use]
     pub fn empty() -> Self {
         Self { start: 0, length: 0 }

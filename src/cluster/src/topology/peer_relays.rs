@@ -1,8 +1,8 @@
-//! Relays: nodes that forward WireGuard packets between two nodes that cannot reach each other directly.
+//! Peer relays: nodes that forward WireGuard packets between two nodes that cannot reach each other directly.
 //!
 //! Each node publishes the peers that its WireGuard device [cannot reach](MeshNode::peers_without_direct_path). If one
 //! of two nodes cannot reach the other, as behind two NATs with address-dependent mapping (RFC 4787, 4.1), both use a
-//! relay that both reach. Every node computes the same relay from the cluster's state. Both ends must use the same one,
+//! peer relay that both reach. Every node computes it from the cluster's state. Both ends must use the same one,
 //! because a WireGuard device accepts a source address only from the peer that has it in its allowed IPs.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +11,9 @@ use fizz_model::NodeId;
 
 use super::mesh_node::MeshNode;
 
-/// The relay for each node that this one cannot reach directly. Nodes without a usable relay are left out.
+/// The peer relay for each node that this one cannot reach directly. Nodes without a usable one are left out.
 #[must_use]
-pub fn relays(
+pub fn peer_relays(
     me: NodeId,
     nodes: &[MeshNode],
     unreachable: &BTreeSet<NodeId>,
@@ -44,7 +44,7 @@ pub(super) fn cannot_reach_each_other(a: &MeshNode, b: &MeshNode) -> bool {
     a.peers_without_direct_path.contains(&b.id) || b.peers_without_direct_path.contains(&a.id)
 }
 
-/// The sort key of a relay for a pair of nodes. It is a hash, so that different pairs prefer different relays (rendezvous
+/// The sort key of a peer relay for a pair of nodes. It is a hash, so that different pairs prefer different ones (rendezvous
 /// hashing: Thaler and Ravishankar, 1998).
 fn relay_sort_key(node: NodeId, other_node: NodeId, relay: NodeId) -> (u64, NodeId) {
     let pair = node.0 ^ other_node.0;
@@ -72,7 +72,7 @@ mod tests {
 
     fn relays_of(me: u8, nodes: &[MeshNode], unreachable: &[u8]) -> BTreeMap<NodeId, NodeId> {
         let unreachable = unreachable.iter().map(|number| NodeId((*number).into())).collect();
-        relays(NodeId(me.into()), nodes, &unreachable)
+        peer_relays(NodeId(me.into()), nodes, &unreachable)
     }
 
     #[test]

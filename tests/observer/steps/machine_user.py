@@ -119,7 +119,7 @@ def scale_on_full_disk(shop: Installation, node: str) -> None:
 
 @step(0.5, node=ROLES)
 def full_data_disk(shop: Installation, node: str) -> None:
-    """The neighbour's own project keeps its files on another disk, and fills it."""
+    """Another user's project keeps its files on another disk, and fills it."""
     name = shop.nodes[node]
     disk = f"/run/uploads-{next(shop.numbers)}"
     service = {
