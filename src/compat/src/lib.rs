@@ -7,3 +7,5 @@
     missing_docs,
     reason = "the inner item of the same name documents the fields, variants and methods"
 )]
+
+pub mod wire;

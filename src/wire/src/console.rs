@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::grants::AccessRole;
+use super::{AccessRole, ProjectRight};
 
 /// Where the console is published.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -37,4 +37,7 @@ pub struct ApproveLogin {
     pub projects: Vec<String>,
     /// How long it is valid: at most 30 days, and no longer than the caller's access token.
     pub ttl_ms: u64,
+    /// The rights that it has even if it is not trusted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<ProjectRight>,
 }

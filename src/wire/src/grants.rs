@@ -4,7 +4,7 @@ use fizz_model as model;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::text_enum::text_enum;
+use super::{ProjectRight, text_enum::text_enum};
 
 text_enum! {
     /// The role of an access token. Each role includes the permissions of those before it.
@@ -45,6 +45,9 @@ pub struct CreateGrant {
     pub trusted: bool,
     /// How long it is valid.
     pub ttl_ms: u64,
+    /// The rights that it has even if it is not trusted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<ProjectRight>,
 }
 
 /// A new access token.
@@ -73,6 +76,9 @@ pub struct Grant {
     pub by_name: String,
     /// When it expires.
     pub expires_ms: u64,
+    /// The rights that it has even if it is not trusted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<ProjectRight>,
 }
 
 /// The rights of the caller.
@@ -91,4 +97,7 @@ pub struct Access {
     /// Whether it may build images, and give containers access to the nodes.
     #[serde(default)]
     pub trusted: bool,
+    /// The rights that it has even if it is not trusted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<ProjectRight>,
 }

@@ -127,11 +127,11 @@ pub use mesh::{MeshDriver, NameAnswer, NameOutcome, NameRecord, NodeMesh, Record
 pub use nodes::{Admission, Availability, Link, Node, NodeAvailability, NodeState};
 pub use operation::{Operation, OperationKind};
 pub use problem::{Problem, ProblemKind};
-pub use project_rights::{ProjectAccess, ProjectAction, ProjectRight, WithRights};
+pub use project_rights::{ProjectAccess, ProjectAction, ProjectRight};
 pub use reboot::{NodeReboot, Reboot, RebootStage, RebootState, StartReboot};
 pub use rollouts::{
-    ChangeKind, Explanation, Migrate, Move, NodeVerdict, ProjectVersion, Rebalance, ReplicaPlace,
-    Revision, RevisionChange, Rollback, RolloutAction, RolloutVerb, VersionResult,
+    ChangeKind, Explanation, Migrate, Move, NodeVerdict, Rebalance, ReplicaPlace, Revision,
+    RevisionChange, Rollback, RolloutAction, RolloutVerb, VersionResult,
 };
 pub use secret_value::SecretValue;
 pub use secrets::{

@@ -1,17 +1,10 @@
 //! The rights that need no trust, and the actions that a client may take in a project.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use fizz_model::ProjectRights;
-use serde::{
-    Deserialize, Deserializer, Serialize,
-    de::{DeserializeOwned, Error},
-};
-use serde_json::{Map, Value};
-use utoipa::{
-    PartialSchema, ToSchema,
-    openapi::{ArrayBuilder, Ref, RefOr, Schema},
-};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::text_enum::text_enum;
 
@@ -39,54 +32,6 @@ impl ProjectRight {
     pub fn parse_list(list: &[Self]) -> Result<ProjectRights, String> {
         ProjectRights::from_names(list.iter().map(Self::as_str))
             .map_err(|why| format!("allow: {why}"))
-    }
-}
-
-/// A document about an access token or a login, with the further field `allow`. The library's types for those documents
-/// are exhaustive, so they can't have it themselves.
-#[derive(Clone, Debug, Serialize)]
-pub struct WithRights<T> {
-    /// The other fields.
-    #[serde(flatten)]
-    pub document: T,
-    /// The rights.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub allow: Vec<ProjectRight>,
-}
-
-/// With `flatten`, serde would not refuse the unknown fields of a request.
-impl<'de, T: DeserializeOwned> Deserialize<'de> for WithRights<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut fields = Map::deserialize(deserializer)?;
-        let allow = fields.remove("allow").unwrap_or(Value::Array(vec![]));
-        Ok(Self {
-            document: serde_json::from_value(fields.into()).map_err(D::Error::custom)?,
-            allow: serde_json::from_value(allow).map_err(D::Error::custom)?,
-        })
-    }
-}
-
-impl<T: ToSchema> PartialSchema for WithRights<T> {
-    fn schema() -> RefOr<Schema> {
-        let mut schema = T::schema();
-        if let RefOr::T(Schema::Object(object)) = &mut schema {
-            let list = ArrayBuilder::new()
-                .items(Ref::from_schema_name(ProjectRight::name()))
-                .description(Some("The rights that it has even if it is not trusted."));
-            object.properties.insert("allow".to_owned(), RefOr::T(Schema::Array(list.build())));
-        }
-        schema
-    }
-}
-
-impl<T: ToSchema> ToSchema for WithRights<T> {
-    fn name() -> Cow<'static, str> {
-        T::name()
-    }
-
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        schemas.push((ProjectRight::name().into_owned(), ProjectRight::schema()));
-        T::schemas(schemas);
     }
 }
 

@@ -78,8 +78,10 @@ pub struct NodeVerdict {
     pub objections: Vec<String>,
 }
 
-/// A version of a deployment.
+/// A version of a deployment, with its source and its result.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+// Clients that are generated from the OpenAPI document know it by this name.
+#[schema(as = ProjectVersion)]
 pub struct Revision {
     /// Its number.
     pub version: u64,
@@ -110,6 +112,21 @@ pub struct Revision {
     pub changes: Vec<RevisionChange>,
     /// The services whose current definition is from this version, and from no later one.
     pub runs: Vec<String>,
+    /// Whether it came from a source. Then `/v1/sources/{project}/log` has the output of its deployment.
+    #[serde(default)]
+    pub has_source: bool,
+    /// Its commit, if it came from Git.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Commit>,
+    /// The names of the variables that differ from those of the previous version, if that is stored.
+    #[serde(default)]
+    pub changed_variables: Vec<String>,
+    /// What has become of it. Release 0.5 does not report this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<VersionResult>,
+    /// Why its rollout has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 text_enum! {
@@ -127,29 +144,6 @@ text_enum! {
         /// Another version has taken its place.
         Replaced = "replaced",
     }
-}
-
-/// A version of a deployment, with its source and its result.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ProjectVersion {
-    /// Its number, its author and its services.
-    #[serde(flatten)]
-    pub revision: Revision,
-    /// Whether it came from a source. Then `/v1/sources/{project}/log` has the output of its deployment.
-    #[serde(default)]
-    pub has_source: bool,
-    /// Its commit, if it came from Git.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub commit: Option<Commit>,
-    /// The names of the variables that differ from those of the previous version, if that is stored.
-    #[serde(default)]
-    pub changed_variables: Vec<String>,
-    /// What has become of it. Release 0.5 does not report this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub result: Option<VersionResult>,
-    /// Why its rollout has failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failure: Option<String>,
 }
 
 /// How a service differs from the previous version.

@@ -25,7 +25,7 @@ pub(crate) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revis
         .map(|(key, service)| (&key.service, &service.template))
         .collect();
     let mut newest_first = Vec::new();
-    for (key, record) in revisions.iter().rev() {
+    for ((key, record), result) in revisions.iter().zip(view.version_results(project)).rev() {
         // A service that is the same in several versions is listed with the newest of them.
         let current_services: Vec<&ServiceName> = record
             .services
@@ -38,46 +38,9 @@ pub(crate) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revis
         for name in &current_services {
             current.remove(name);
         }
-        newest_first.push(revision(view, &revisions, (key, record), &current_services));
+        newest_first.push(revision(view, &revisions, (key, record), &current_services, result));
     }
     newest_first
-}
-
-/// Completes the [`history`] of the same view.
-pub(crate) fn with_sources_and_results(
-    view: &NodeView,
-    project: &ProjectName,
-    history: Vec<wire::Revision>,
-) -> Vec<wire::ProjectVersion> {
-    let revisions = view.state.revisions_of(project);
-    let sources: Vec<_> =
-        revisions.map(|(key, it)| (key.version, Provenance::of(&it.model))).collect();
-    let newest_first = sources.iter().zip(view.version_results(project)).rev();
-    let mut versions = Vec::new();
-    for (revision, ((number, source), result)) in history.into_iter().zip(newest_first) {
-        let previous = sources.iter().rfind(|(other, _)| other < number);
-        let changed_variables = match (source, previous) {
-            (Some(source), Some((_, Some(previous)))) => source.changed_variables(previous),
-            _ => vec![],
-        };
-        let (result, failure) = match result {
-            VersionResult::RollingOut => (wire::VersionResult::RollingOut, None),
-            VersionResult::Deployed => (wire::VersionResult::Deployed, None),
-            VersionResult::Failed(reason) => (wire::VersionResult::Failed, Some(reason)),
-            VersionResult::RolledBack => (wire::VersionResult::RolledBack, None),
-            VersionResult::Replaced => (wire::VersionResult::Replaced, None),
-        };
-        let commit = source.as_ref().and_then(|it| it.commit.clone());
-        versions.push(wire::ProjectVersion {
-            revision,
-            has_source: source.is_some(),
-            commit: commit.map(|(id, subject)| wire::Commit { id, subject }),
-            changed_variables: changed_variables.into_iter().map(str::to_owned).collect(),
-            result: Some(result),
-            failure,
-        });
-    }
-    versions
 }
 
 /// The name of a version: `3`, or `3.1a2b` if several have that number.
@@ -100,9 +63,24 @@ fn revision(
     revisions: &[(&RevisionKey, &RevisionRecord)],
     (key, record): (&RevisionKey, &RevisionRecord),
     current_services: &[&ServiceName],
+    result: VersionResult,
 ) -> wire::Revision {
     // Conflicting revisions have the same previous version.
     let previous = revisions.iter().rev().find(|(revision, _)| revision.version < key.version);
+    let source = Provenance::of(&record.model);
+    let previous_source = previous.and_then(|(_, previous)| Provenance::of(&previous.model));
+    let changed_variables = match (&source, &previous_source) {
+        (Some(source), Some(previous)) => source.changed_variables(previous),
+        _ => vec![],
+    };
+    let commit = source.as_ref().and_then(|it| it.commit.clone());
+    let (result, failure) = match result {
+        VersionResult::RollingOut => (wire::VersionResult::RollingOut, None),
+        VersionResult::Deployed => (wire::VersionResult::Deployed, None),
+        VersionResult::Failed(reason) => (wire::VersionResult::Failed, Some(reason)),
+        VersionResult::RolledBack => (wire::VersionResult::RolledBack, None),
+        VersionResult::Replaced => (wire::VersionResult::Replaced, None),
+    };
     wire::Revision {
         version: key.version,
         content: key.content.to_string(),
@@ -117,6 +95,11 @@ fn revision(
         services: record.services.keys().map(ToString::to_string).collect(),
         changes: previous.map(|(_, previous)| changes(previous, record)).unwrap_or_default(),
         runs: current_services.iter().map(ToString::to_string).collect(),
+        has_source: source.is_some(),
+        commit: commit.map(|(id, subject)| wire::Commit { id, subject }),
+        changed_variables: changed_variables.into_iter().map(str::to_owned).collect(),
+        result: Some(result),
+        failure,
     }
 }
 

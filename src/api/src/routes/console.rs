@@ -10,7 +10,7 @@ use fizz_model::{
     AccessRole, HostName, LoginCode, Millis, ProjectPattern, ProjectSelector, WallTime,
 };
 use fizz_node::{RecordRequest, Refusal, Request};
-use fizz_wire::{self as wire, WithRights};
+use fizz_wire as wire;
 
 use super::grants;
 use crate::{
@@ -44,8 +44,8 @@ pub(super) fn routes() -> Vec<Route> {
             .empty_response("204", "The console is no longer published"),
         Route::post("/v1/console/logins", read(Common), approve)
             .summary("Approves the login of a browser, with at most the caller's rights")
-            .json_body::<WithRights<wire::ApproveLogin>>()
-            .response::<WithRights<wire::Grant>>("201", "The login"),
+            .json_body::<wire::ApproveLogin>()
+            .response::<wire::Grant>("201", "The login"),
         Route::post("/v1/console/logout", read(Common), log_out)
             .summary("Ends the caller's login; an access token stays valid")
             .empty_response("204", "The caller has no login"),
@@ -112,9 +112,8 @@ async fn delete_logins(app: &App, is_selected: impl Fn(&LoginRecord) -> bool) ->
 async fn approve(
     State(app): State<App>,
     approver: Option<Extension<Authenticated>>,
-    extract::Json(request): extract::Json<WithRights<wire::ApproveLogin>>,
-) -> ApiResult<(StatusCode, Json<WithRights<wire::Grant>>)> {
-    let WithRights { document: payload, allow } = request;
+    extract::Json(payload): extract::Json<wire::ApproveLogin>,
+) -> ApiResult<(StatusCode, Json<wire::Grant>)> {
     let code: LoginCode = payload.code.parse().map_err(|why| invalid(format!("code: {why}")))?;
     let name = code.name();
     let role: AccessRole =
@@ -134,7 +133,7 @@ async fn approve(
         token: code.id(),
         verifier: code.verifier(),
         role,
-        projects: projects.with_rights(grants::parse_rights(&app, &allow, role, false)?),
+        projects: projects.with_rights(grants::parse_rights(&app, &payload.allow, role, false)?),
         trusted: false,
         created: now,
         created_by: view.me,

@@ -16,7 +16,7 @@ use fizz_model::{
     WallTime,
 };
 use fizz_node::{NodeView, RecordRequest, Request};
-use fizz_wire::{self as wire, ProjectRight, WithRights};
+use fizz_wire::{self as wire, ProjectRight};
 use zeroize::Zeroizing;
 
 use crate::{
@@ -36,7 +36,7 @@ pub(super) const PEM: &str = "application/pem-certificate-chain";
 /// nodes can't reach.
 const TTL_MS_MAX: u64 = 366 * 24 * 3_600_000;
 
-pub(super) async fn list(State(app): State<App>) -> Json<Vec<WithRights<wire::Grant>>> {
+pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Grant>> {
     let view = app.backend.view();
     let tokens = view.state.grants().iter().map(|(name, record)| (name, &**record));
     let all = tokens.chain(valid_logins(&view.state, (app.backend.clock)().wall));
@@ -47,24 +47,20 @@ pub(super) async fn own(
     State(app): State<App>,
     trust: Trust,
     caller: Option<Extension<Authenticated>>,
-) -> Json<WithRights<wire::Access>> {
+) -> Json<wire::Access> {
     let caller = caller.as_deref();
-    let document = wire::Access {
+    Json(wire::Access {
         name: caller.map(|caller| caller.name.to_string()),
         role: caller.map_or(AccessRole::Admin, |caller| caller.grant.role).into(),
         projects: app.projects.patterns().map(ToString::to_string).collect(),
         expires_ms: caller.map(|caller| caller.grant.expires.0),
         trusted: caller.is_none_or(|caller| caller.grant.trusted),
-    };
-    Json(WithRights { document, allow: ProjectRight::list(trust.rights()) })
+        allow: ProjectRight::list(trust.rights()),
+    })
 }
 
-pub(super) fn grant(
-    view: &NodeView,
-    name: &GrantName,
-    record: &GrantRecord,
-) -> WithRights<wire::Grant> {
-    let document = wire::Grant {
+pub(super) fn grant(view: &NodeView, name: &GrantName, record: &GrantRecord) -> wire::Grant {
+    wire::Grant {
         name: name.to_string(),
         role: record.role.into(),
         projects: record.projects.patterns().map(ToString::to_string).collect(),
@@ -73,8 +69,8 @@ pub(super) fn grant(
         by: record.created_by.to_string(),
         by_name: view.name_of(record.created_by),
         expires_ms: record.expires.0,
-    };
-    WithRights { document, allow: ProjectRight::list(record.projects.rights()) }
+        allow: ProjectRight::list(record.projects.rights()),
+    }
 }
 
 /// The rights that are requested for a new access token or login.
@@ -96,9 +92,9 @@ pub(super) fn parse_rights(
 
 pub(super) async fn create(
     State(app): State<App>,
-    extract::Json(payload): extract::Json<WithRights<wire::CreateGrant>>,
+    extract::Json(payload): extract::Json<wire::CreateGrant>,
 ) -> ApiResult<(StatusCode, Json<wire::NewGrant>)> {
-    let GrantRequest { name, role, projects, trusted, ttl_ms } = parse_request(&payload.document)?;
+    let GrantRequest { name, role, projects, trusted, ttl_ms } = parse_request(&payload)?;
     let projects = projects.with_rights(parse_rights(&app, &payload.allow, role, trusted)?);
     let mut secret = Zeroizing::new([0; 32]);
     fill_random(&mut *secret)?;
@@ -195,7 +191,7 @@ mod tests {
         let projects = projects.iter().map(|text| (*text).to_owned()).collect();
         let name = "ci".into();
         let role = role.into();
-        wire::CreateGrant { name, role, projects, trusted: false, ttl_ms: 1 }
+        wire::CreateGrant { name, role, projects, trusted: false, ttl_ms: 1, allow: vec![] }
     }
 
     #[test]

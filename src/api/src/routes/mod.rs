@@ -117,17 +117,17 @@ fn grants() -> Vec<Route> {
     vec![
         Route::get("/v1/grants", ADMIN, grants::list)
             .summary("Lists access tokens and their permissions, without their secrets")
-            .list_response::<wire::WithRights<wire::Grant>>("Grants"),
+            .list_response::<wire::Grant>("Grants"),
         Route::post("/v1/grants", ADMIN, grants::create)
             .summary("Creates an access token for remote API clients")
-            .json_body::<wire::WithRights<wire::CreateGrant>>()
+            .json_body::<wire::CreateGrant>()
             .response::<wire::NewGrant>("201", "The token, which is shown only once"),
         Route::delete("/v1/grants/{name}", ADMIN, grants::revoke)
             .summary("Revokes an access token")
             .empty_response("204", "The token is revoked"),
         Route::get("/v1/access", read(Common), grants::own)
             .summary("Shows the caller's own role and projects")
-            .response::<wire::WithRights<wire::Access>>("200", "The caller's rights"),
+            .response::<wire::Access>("200", "The caller's rights"),
         Route::get("/v1/access/{project}", read(Project), project_access::show)
             .summary("Lists the actions that the caller may take in a project")
             .response::<wire::ProjectAccess>("200", "The actions"),
@@ -248,7 +248,7 @@ fn rollouts() -> Vec<Route> {
         Route::get("/v1/deployments/{project}/revisions", read(Project), rollouts::history)
             .summary("Lists the stored versions of a deployment, newest first")
             .query::<rollouts::RevisionsQuery>()
-            .list_response::<wire::ProjectVersion>("Versions"),
+            .list_response::<wire::Revision>("Versions"),
         Route::post("/v1/deployments/{project}/rollback", deploy(Project), rollouts::roll_back)
             .summary("Rolls a deployment, or one of its services, back to an earlier version")
             .json_body::<wire::Rollback>()

@@ -39,14 +39,14 @@ pub(super) async fn history(
     scope: Scope,
     PathParams(project): PathParams<String>,
     QueryParams(query): QueryParams<RevisionsQuery>,
-) -> ApiResult<Json<Vec<wire::ProjectVersion>>> {
+) -> ApiResult<Json<Vec<wire::Revision>>> {
     let view = app.backend.view();
     let name = lookup::deployed_project(&app.backend.view(), &project)?;
     let mut revisions = rollouts::history(&view, &name);
     if query.callers {
         add_callers(&app, scope, &name, &mut revisions).await;
     }
-    Ok(Json(rollouts::with_sources_and_results(&view, &name, revisions)))
+    Ok(Json(revisions))
 }
 
 pub(super) async fn roll_back(

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use fizz_client::Client;
 use fizz_console::{Api, ApiRequest, ApiResponse, Links, Site};
 use fizz_model::{LoginCode, Millis};
-use fizz_wire::{AccessRole, ApproveLogin, Console, Grant, PublishConsole, WithRights};
+use fizz_wire::{AccessRole, ApproveLogin, Console, Grant, PublishConsole};
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use tokio::{net::TcpListener, sync::mpsc};
@@ -187,9 +187,13 @@ async fn publish(invocation: &Invocation, request: &PublishConsole) -> Result<()
 
 async fn approve(invocation: &Invocation, args: LoginArgs) -> Result<(), CliError> {
     let LoginArgs { code, role, projects, rights, ttl } = args;
-    let document =
-        ApproveLogin { code: code.to_string(), role: role.into(), projects, ttl_ms: ttl.0 };
-    let request = WithRights { document, allow: rights.list() };
+    let request = ApproveLogin {
+        code: code.to_string(),
+        role: role.into(),
+        projects,
+        ttl_ms: ttl.0,
+        allow: rights.list(),
+    };
     let Grant { name, role, projects, expires_ms, .. } =
         invocation.client.approve_login(&request).await?;
     let projects = if projects == ["*"] { "all projects".to_owned() } else { projects.join(", ") };

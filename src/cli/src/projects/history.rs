@@ -6,7 +6,7 @@
 use clap::Args;
 use fizz_client::Route;
 use fizz_model::WallTime;
-use fizz_wire::{ChangeKind, ProjectVersion, Revision, RevisionChange};
+use fizz_wire::{ChangeKind, Revision, RevisionChange};
 
 use super::target::Target;
 use crate::{
@@ -35,7 +35,7 @@ pub(crate) async fn history(invocation: &Invocation, args: HistoryArgs) -> Resul
     let target = Target::find(invocation, args.target.as_deref()).await?;
     let route =
         Route::new(&["deployments", &target.project, "revisions"]).with_flag("callers", true);
-    let mut versions: Vec<ProjectVersion> = invocation.client.get(&route).await?;
+    let mut versions: Vec<Revision> = invocation.client.get(&route).await?;
     if let Some(service) = &target.service {
         versions = versions_of_service(versions, service);
     }
@@ -53,26 +53,26 @@ pub(crate) async fn history(invocation: &Invocation, args: HistoryArgs) -> Resul
 }
 
 /// The paragraphs below the table.
-fn notes(versions: &[ProjectVersion], target: &Target) -> Vec<String> {
+fn notes(versions: &[Revision], target: &Target) -> Vec<String> {
     let mut notes = Vec::new();
     for version in versions {
         if let Some(reason) = &version.failure {
             let reason = reason.replace(char::is_control, " ");
-            notes.push(format!("Version {} has failed: {reason}", version.revision.name));
+            notes.push(format!("Version {} has failed: {reason}", version.name));
         }
     }
-    if let Some(conflict) = versions.iter().find(|it| it.revision.conflict) {
+    if let Some(conflict) = versions.iter().find(|it| it.conflict) {
         notes.push(format!(
             "Versions with the same number were applied during a network partition.\nOnly one of them is running; to \
              switch to this one, run `fizz rollback {} {}`.",
             target.service.as_ref().unwrap_or(&target.project),
-            conflict.revision.name
+            conflict.name
         ));
     }
     if let Some(newest) = versions.iter().find(|it| it.has_source) {
         notes.push(format!(
             "To see the output of a version's build, run `fizz git logs {} --version {}`.",
-            target.project, newest.revision.name
+            target.project, newest.name
         ));
     }
     notes
@@ -87,28 +87,27 @@ pub(crate) async fn list_revisions(
 }
 
 /// The versions of a service: those that changed it, the oldest one that has it, and the one that it runs now.
-fn versions_of_service(versions: Vec<ProjectVersion>, service: &str) -> Vec<ProjectVersion> {
-    let oldest =
-        versions.iter().rposition(|it| it.revision.services.iter().any(|name| name == service));
+fn versions_of_service(versions: Vec<Revision>, service: &str) -> Vec<Revision> {
+    let oldest = versions.iter().rposition(|it| it.services.iter().any(|name| name == service));
     let mut relevant = Vec::new();
-    for (index, version) in versions.into_iter().enumerate() {
-        let revision = &version.revision;
+    for (index, revision) in versions.into_iter().enumerate() {
         let changed = revision.changes.iter().any(|change| change.service == service);
         if changed || oldest == Some(index) || revision.runs.iter().any(|name| name == service) {
-            relevant.push(version);
+            relevant.push(revision);
         }
     }
     relevant
 }
 
-fn history_table(versions: &[ProjectVersion], now: WallTime) -> String {
+fn history_table(versions: &[Revision], now: WallTime) -> String {
     let has_variables = versions.iter().any(|it| !it.changed_variables.is_empty());
     let has_commits = versions.iter().any(|it| it.commit.is_some());
     let mut headings = vec!["VERSION", "WHEN", "BY", "WHAT", "CHANGES", "RUNS", "RESULT"];
     headings.extend(has_variables.then_some("VARIABLES"));
     headings.extend(has_commits.then_some("COMMIT"));
     let mut rows = Vec::new();
-    for ProjectVersion { revision, result, changed_variables, commit, .. } in versions {
+    for revision in versions {
+        let Revision { result, changed_variables, commit, .. } = revision;
         let conflict = if revision.conflict { " (conflict)" } else { "" };
         let mut row = vec![
             format!("{}{conflict}", revision.name),
@@ -252,16 +251,11 @@ VERSION             WHEN            BY    WHAT        CHANGES      RUNS   RESULT
 3.ab12 (conflict)   2 minutes ago   one   applied     ~db          web    -
 3.9f00 (conflict)   2 minutes ago   two   applied     +mail -web   -      -
 2                   2 minutes ago   one   applied     -            -      -";
-        assert_eq!(history_table(&versions(), WallTime(120_000)), expected);
-    }
-
-    /// The versions as release 0.5 reports them.
-    fn versions() -> Vec<ProjectVersion> {
-        serde_json::from_value(json!(revisions())).unwrap()
+        assert_eq!(history_table(&revisions(), WallTime(120_000)), expected);
     }
 
     fn revision_names(service: &str) -> Vec<String> {
-        versions_of_service(versions(), service).into_iter().map(|it| it.revision.name).collect()
+        versions_of_service(revisions(), service).into_iter().map(|it| it.name).collect()
     }
 
     #[test]

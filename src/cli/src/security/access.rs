@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use fizz_model::{Millis, ProjectPattern, WallTime};
-use fizz_wire::{AccessRole, CreateGrant, Grant, WithRights};
+use fizz_wire::{AccessRole, CreateGrant, Grant};
 
 use super::rights::{RightsOption, rights_text};
 use crate::{
@@ -113,8 +113,14 @@ pub(crate) async fn access(
 /// Creates an access token, and prints nothing else, so that the output can be redirected to a file.
 async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliError> {
     let CreateArgs { name, role, projects, rights, trusted, ttl } = args;
-    let document = CreateGrant { name, role: role.into(), projects, trusted, ttl_ms: ttl.0 };
-    let request = WithRights { document, allow: rights.list() };
+    let request = CreateGrant {
+        name,
+        role: role.into(),
+        projects,
+        trusted,
+        ttl_ms: ttl.0,
+        allow: rights.list(),
+    };
     let grant = invocation.client.create_grant(&request).await?;
     invocation.output.line(&grant.token)
 }
@@ -124,22 +130,23 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let output = &invocation.output;
     if args.quiet {
         for grant in &grants {
-            output.line(&grant.document.name)?;
+            output.line(&grant.name)?;
         }
         return Ok(());
     }
     output.listing(args.listing.format, &grants, || grants_table(&grants, now()))
 }
 
-fn grants_table(grants: &[WithRights<Grant>], now: WallTime) -> String {
-    let rows = grants.iter().map(|WithRights { document: grant, allow }| {
+fn grants_table(grants: &[Grant], now: WallTime) -> String {
+    let rows = grants.iter().map(|grant| {
         let expires = relative_time(now, grant.expires_ms);
         let name = grant.name.clone();
         let role = grant.role.to_string();
         let projects = grant.projects.join(", ");
         let created = ago(now, grant.created_ms);
         let trusted = if grant.trusted { "yes" } else { "no" }.to_owned();
-        [name, role, trusted, projects, created, expires, grant.by_name.clone(), rights_text(allow)]
+        let rights = rights_text(&grant.allow);
+        [name, role, trusted, projects, created, expires, grant.by_name.clone(), rights]
     });
     columns(["NAME", "ROLE", "TRUSTED", "PROJECTS", "CREATED", "EXPIRES", "BY", "RIGHTS"], rows)
 }
@@ -173,13 +180,13 @@ mod tests {
             by: "n".into(),
             by_name: "a".into(),
             expires_ms,
+            allow: vec!["data".into()],
         }
     }
 
     #[test]
     fn tokens_are_listed_with_their_permissions_and_expiry() {
         let grants = [grant("ci", &["shop", "shop-*"], 3_600_000), grant("old", &["*"], 60_000)];
-        let grants = grants.map(|document| WithRights { document, allow: vec!["data".into()] });
         let table = grants_table(&grants, WallTime(120_000));
         let lines: Vec<Vec<&str>> =
             table.lines().map(|line| line.split_whitespace().collect()).collect();

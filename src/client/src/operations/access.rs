@@ -47,23 +47,17 @@ impl Client {
     }
 
     /// The access tokens and what they allow, without their secrets.
-    pub async fn grants(&self) -> Result<Vec<wire::WithRights<wire::Grant>>, Error> {
+    pub async fn grants(&self) -> Result<Vec<wire::Grant>, Error> {
         self.get(&Route::new(&["grants"])).await
     }
 
     /// Creates an access token.
-    pub async fn create_grant(
-        &self,
-        request: &wire::WithRights<wire::CreateGrant>,
-    ) -> Result<wire::NewGrant, Error> {
+    pub async fn create_grant(&self, request: &wire::CreateGrant) -> Result<wire::NewGrant, Error> {
         self.post(&Route::new(&["grants"]), request).await
     }
 
     /// Approves the login of a browser, with at most the caller's rights.
-    pub async fn approve_login(
-        &self,
-        request: &wire::WithRights<wire::ApproveLogin>,
-    ) -> Result<wire::Grant, Error> {
+    pub async fn approve_login(&self, request: &wire::ApproveLogin) -> Result<wire::Grant, Error> {
         self.post(&Route::new(&["console", "logins"]), request).await
     }
 }

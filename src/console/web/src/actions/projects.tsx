@@ -1,7 +1,7 @@
 // The actions on a whole project. Some can be limited to one of its services.
 
 import { post, url, withQuery } from "../api/http";
-import type { Plan, Revision } from "../api/types";
+import type { Plan, ProjectVersion } from "../api/types";
 import { hasSnapshots, servicesOf, sourceOf } from "../state/cluster";
 import { EditingRefused } from "../ui/source";
 import type { Action, Prepared } from "./action";
@@ -85,7 +85,7 @@ async function prepareRollback(project: string, target: object, result: string):
   };
 }
 
-export function rollBack(project: string, { version, content, name }: Revision): Action {
+export function rollBack(project: string, { version, content, name }: ProjectVersion): Action {
   const subject = `${project} to version ${name}`;
   return {
     verb: "Roll back",

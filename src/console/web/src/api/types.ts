@@ -41,7 +41,6 @@ export type ProjectAccess = Schemas["ProjectAccess"];
 export type ProjectAction = Schemas["ProjectAction"];
 export type ProjectRight = Schemas["ProjectRight"];
 export type ProjectVersion = Schemas["ProjectVersion"];
-export type Revision = Schemas["Revision"];
 export type Secret = Schemas["Secret"];
 export type SecretRotated = Schemas["SecretRotated"];
 export type Service = Schemas["Service"];
