@@ -249,6 +249,7 @@ pub mod network {
 }
 
 pub mod node {
+    pub use fizz_compat::stored_texts::{NO_RUNTIME, OUT_OF_MEMORY, ROLLOUT_ABORTED};
     pub use fizz_node::{
         Activity, AdmitNodeRequest, AnonymousMounts, ApiEvent, BackupSource, CERTIFICATES,
         CLUSTER_IMAGES, CertificateRequest, CertificateSource, ChannelAction, ChannelRequest,
@@ -258,19 +259,19 @@ pub mod node {
         FederationSnapshot, Fetch, FieldError, GatewayStatus, GroupStatus, GroupWait, HTTP_ROUTES,
         HealthCheckResult, HttpsHost, IngressHealth, Issuer, KeptSnapshot, KeyRotation,
         LastContact, Launch, LinkState, LockRequest, MemberStatus, MeshConfig,
-        MigrateToOverlayRequest, NO_RUNTIME, NOTIFICATIONS, Node, NodeBoundService, NodeInventory,
-        NodeView, Now, ORDER_TIME_MAX, OUT_OF_MEMORY, Observation, OrderError, ParsedCompose,
-        PlacementExplanation, Placements, PlannedAction, PlannedService, ROLLOUT_ABORTED,
-        ROUTE_FILTERS, RecordRequest, Refusal, RemovedImages, ReplaceReason, Request, RequestId,
-        Response, RollbackRequest, RolledBack, RolloutVerb, RotateSecretRequest, RunRequest,
-        RuntimeStatus, ServiceVerb, SetSecretsKey, SharedFate, Traffic, Underlay, UpgradeBlocker,
-        UpgradeReadiness, UpgradeRequest, UpgradeStart, UpgradeStep, UpgradeVerb, VolumeAction,
-        VolumeRequest, VolumeTask, check_new_neighbour, copied_data_name, copies_name,
-        deployments_for_rotation, describe_data, describe_loss, describe_outdated_copy,
-        explain_loss, external_secrets, images_to_replicate, is_cluster_key_replicated,
-        last_version_with_data, leftover_data_name, pin_secret_versions, planned_upgrade,
-        retained_images, retained_templates, rollback_target, route_conflicts, secret_of_container,
-        services_using_secret, snapshots_of_version, standby_copy_warning, ways_out_of_loss,
+        MigrateToOverlayRequest, NOTIFICATIONS, Node, NodeBoundService, NodeInventory, NodeView,
+        Now, ORDER_TIME_MAX, Observation, OrderError, ParsedCompose, PlacementExplanation,
+        Placements, PlannedAction, PlannedService, ROUTE_FILTERS, RecordRequest, Refusal,
+        RemovedImages, ReplaceReason, Request, RequestId, Response, RollbackRequest, RolledBack,
+        RolloutVerb, RotateSecretRequest, RunRequest, RuntimeStatus, ServiceVerb, SetSecretsKey,
+        SharedFate, Traffic, Underlay, UpgradeBlocker, UpgradeReadiness, UpgradeRequest,
+        UpgradeStart, UpgradeStep, UpgradeVerb, VolumeAction, VolumeRequest, VolumeTask,
+        check_new_neighbour, copied_data_name, copies_name, deployments_for_rotation,
+        describe_data, describe_loss, describe_outdated_copy, explain_loss, external_secrets,
+        images_to_replicate, is_cluster_key_replicated, last_version_with_data, leftover_data_name,
+        pin_secret_versions, planned_upgrade, retained_images, retained_templates, rollback_target,
+        route_conflicts, secret_of_container, services_using_secret, snapshots_of_version,
+        standby_copy_warning, ways_out_of_loss,
     };
     #[doc(hidden)]
     pub use fizz_node::{GroupVolume, RuntimeRequest, Spreading};

@@ -20,13 +20,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fizz_cluster::state::{Change, ClusterState, ContainerRecord, NodeRecord, StateUpdate};
+use fizz_cluster::state::{
+    AdvertisedRuntime, Change, ClusterState, ContainerRecord, NodeRecord, StateUpdate,
+};
 use fizz_daemon::store::Store;
 use fizz_model::{
     ContainerId, ContainerState, ImageId, MonotonicTime, NodeId, NodeState, ProjectName, RuntimeId,
     ServiceKey, Slot, WallTime, mix,
 };
-use fizz_node::{DeployRequest, Effect, Event, NO_RUNTIME, Node, Now, Request, RequestId};
+use fizz_node::{DeployRequest, Effect, Event, Node, Now, Request, RequestId};
 use serde_json::json;
 
 #[path = "binary.rs"]
@@ -210,7 +212,7 @@ fn node_record(number: u64) -> NodeRecord {
         memory_bytes: 64 << 30,
         architecture: "x86_64".to_owned(),
         kernel: "6.1.0-28-amd64".to_owned(),
-        runtime: Some(NO_RUNTIME.to_owned()),
+        runtime: Some(AdvertisedRuntime::Disabled.text().to_owned()),
         ..NodeRecord::without_machine_facts(name, NodeState::Alive, WALL)
     }
 }

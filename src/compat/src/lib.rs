@@ -9,3 +9,5 @@
 )]
 
 pub mod wire;
+#[cfg(target_os = "linux")]
+pub mod stored_texts;

@@ -18,9 +18,6 @@ use fizz_model::{
 
 use super::{Activity, DataReport, NodeInventory, Request, RequestId};
 
-/// The reason for the state of a container that the kernel has killed because it was out of memory.
-pub const OUT_OF_MEMORY: &str = "killed: out of memory";
-
 /// An event that a node handles.
 #[derive(Debug)]
 pub enum Event {
@@ -160,7 +157,7 @@ pub struct Observation {
 /// The reason why an operation failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The operation and the cause, as text for users.
+    /// The operation and the cause, as text for users. For a container, it becomes the reason in its record.
     pub reason: Arc<str>,
     /// Whether a retry may succeed: the runtime did not answer, or the network failed.
     pub is_transient: bool,

@@ -69,21 +69,16 @@ pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
     identity::{ENGINE_NETWORKS, PLACEHOLDERS, SECRET_VARIABLES},
     live_settings::has_other_settings,
-    rollout::{ROLLOUT_ABORTED, rollback_target},
+    rollout::rollback_target,
 };
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSecretsKey};
-pub use event::{
-    Event, Failure, HealthCheckResult, IngressHealth, OUT_OF_MEMORY, Observation, Underlay,
-};
+pub use event::{Event, Failure, HealthCheckResult, IngressHealth, Observation, Underlay};
 pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, view::LinkState};
 pub use fizz_cluster::state::OrderError;
 pub use fizz_model::Now;
 pub use fizz_model::{copied_data_name, copies_name};
 pub use groups::status::{GroupStatus, GroupWait, SharedFate};
-pub use host::{
-    advertised_inventory::NodeInventory,
-    container_runtime::{NO_RUNTIME, RuntimeStatus},
-};
+pub use host::{advertised_inventory::NodeInventory, container_runtime::RuntimeStatus};
 pub use notifications::NOTIFICATIONS;
 pub use preflight::FieldError;
 pub use projects::{parsed_compose::ParsedCompose, placements::Placements, transitive_dependents};
@@ -119,12 +114,12 @@ pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Sp
 
 use fizz_cluster::{
     gossip::Input,
-    state::{ClusterState, NodeRecord},
+    state::{ClusterState, NodeRecord, Outage},
 };
 use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, ServiceKey};
 
 use agent::{
-    ContainerAgent, Outage,
+    ContainerAgent,
     addresses::{ingress_health_changed, underlay_changed},
     enqueue_affected_projects,
 };

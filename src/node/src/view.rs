@@ -10,7 +10,7 @@ use std::{
 use fizz_cluster::{
     gossip::{Epoch, Keyring, RejectReason},
     secrets::{self, LockKeys, VaultError, WrappingKeys},
-    state::{ClusterState, ContainerRecord, SealedSecret},
+    state::{AdvertisedRuntime, ClusterState, ContainerRecord, SealedSecret},
     topology::{AddressLayout, Primaries, TemplateSpecs, TopologyInputs},
 };
 use fizz_model::{
@@ -19,9 +19,7 @@ use fizz_model::{
 };
 use rpds::RedBlackTreeSetSync;
 
-use super::{
-    Activity, GroupStatus, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE,
-};
+use super::{Activity, GroupStatus, RuntimeStatus, VolumeTask};
 
 /// An immutable snapshot of a node for readers.
 #[derive(Clone, Debug)]
@@ -197,8 +195,9 @@ impl NodeView {
         if node == self.me {
             return matches!(self.runtime, RuntimeStatus::Down(_));
         }
-        let runtime = self.state.nodes().get(&node).map(|node| node.runtime.as_deref());
-        runtime.is_some_and(|runtime| runtime.is_none_or(|text| text == RUNTIME_UNAVAILABLE))
+        let Some(record) = self.state.nodes().get(&node) else { return false };
+        let runtime = record.runtime.as_deref().map(AdvertisedRuntime::parse);
+        matches!(runtime, None | Some(AdvertisedRuntime::Unavailable))
     }
 
     /// A node's state, if it is unreachable or dead.

@@ -8,7 +8,7 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use fizz_cluster::{
-    state::{ContainerRecord, FIREWALL_BY_SETTING, MeshRecord, NodeRecord},
+    state::{ContainerRecord, FirewallReason, MeshRecord, NodeRecord},
     topology::{
         AddressLayout, Blocks, MeshNode, TopologyView, assign_blocks, mesh_nodes,
         observed_endpoints, peer_relays,
@@ -172,10 +172,12 @@ pub(crate) fn node_mesh(
 fn degradations(mesh: &MeshRecord) -> Vec<String> {
     let reason = "its kernel has no WireGuard module, so the mesh runs in userspace";
     let device = mesh.degraded.then(|| reason.to_owned());
-    let why = mesh.ingress_degraded.as_ref().filter(|why| *why != FIREWALL_BY_SETTING);
-    let ports = why.map(|why| {
-        format!("its firewall forwards the published ports, which hides client addresses: {why}")
-    });
+    let ports = match mesh.ingress_degraded.as_deref().map(FirewallReason::parse) {
+        Some(FirewallReason::Error(why)) => Some(format!(
+            "its firewall forwards the published ports, which hides client addresses: {why}"
+        )),
+        Some(FirewallReason::Setting) | None => None,
+    };
     device.into_iter().chain(ports).collect()
 }
 

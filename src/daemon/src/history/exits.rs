@@ -4,10 +4,10 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use fizz_cluster::state::ContainerRecord;
+use fizz_cluster::state::{ContainerReason, ContainerRecord};
 use fizz_history::{LOG_BYTES_MAX, SavedLine, SavedLog};
 use fizz_model::{ContainerId, ContainerState, ProjectName, RuntimeId, WallTime};
-use fizz_node::{NodeView, OUT_OF_MEMORY};
+use fizz_node::NodeView;
 use fizz_runtime::{LogsRequest, StreamKind};
 use fizz_wire::{ContainerExit, Event, HealthResult};
 use futures_util::StreamExt;
@@ -238,7 +238,8 @@ fn redacted(
     mut lines: Vec<SavedLine>,
     redactor: &Redactor,
 ) -> (ContainerExit, Vec<SavedLine>) {
-    exit.out_of_memory = exit.reason.as_deref() == Some(OUT_OF_MEMORY);
+    exit.out_of_memory =
+        exit.reason.as_deref().map(ContainerReason::parse) == Some(ContainerReason::OutOfMemory);
     if redactor.withholds_all() {
         lines.drain(..lines.len().saturating_sub(1));
     }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use fizz_cluster::{
-    state::FIREWALL_BY_SETTING,
+    state::FirewallReason,
     topology::{AddressLayout, Pool, PublishedPort, TopologyView},
 };
 use fizz_model::{NodeId, spec::Protocol};
@@ -100,7 +100,9 @@ impl IngressPrograms {
 
     /// Why no programs are loaded, for the other nodes.
     pub(super) fn reason_for_firewall(&self) -> Option<String> {
-        self.degraded().or_else(|| self.is_turned_off.then(|| FIREWALL_BY_SETTING.to_owned()))
+        let error = self.degraded.as_deref().map(FirewallReason::Error);
+        let reason = error.or(self.is_turned_off.then_some(FirewallReason::Setting));
+        reason.map(|reason| reason.text().to_owned())
     }
 
     pub(super) fn has_port_conflicts(&self) -> bool {

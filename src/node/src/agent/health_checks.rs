@@ -1,8 +1,9 @@
 //! Health checks of this node's containers: starts their *monitors*, which schedule the checks and count failures, and
 //! applies the results.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
+use fizz_cluster::state::ContainerReason;
 use fizz_model::{
     ContainerEvent, ContainerId, ContainerState, Millis, MonotonicTime, NodeState, ProjectName,
     ServiceName, spec::HealthTest,
@@ -146,7 +147,8 @@ impl ContainerAgent {
         };
         let verdict = monitor.record_result(passed, now.monotonic);
         local_container.record_check(passed, output.clone(), now);
-        let reason: Arc<str> = format!("health check failed: {}", output.trim()).into();
+        let failure = format!("health check failed: {}", output.trim());
+        let reason = ContainerReason::Other(&failure);
         // A container of `fizz run` is never replaced, and only becomes unhealthy.
         let is_one_off =
             store.state.container(id).is_some_and(|container| container.one_off.is_some());
@@ -162,7 +164,7 @@ impl ContainerAgent {
             Verdict::BecameUnhealthy => {
                 store.transition(id, ContainerEvent::BecameUnhealthy, Some(reason), now)
             }
-            Verdict::LivenessFailed => self.liveness_failed(store, id, &reason, now),
+            Verdict::LivenessFailed => self.liveness_failed(store, id, reason, now),
         }
         self.record_pause(store, id, now);
         if let Some(subject) = store.event_subject(id) {
@@ -177,8 +179,14 @@ impl ContainerAgent {
     }
 
     /// Marks a container as failed because it stayed unhealthy. It is replaced after a backoff.
-    fn liveness_failed(&mut self, store: &mut Store, id: ContainerId, reason: &Arc<str>, now: Now) {
-        store.transition(id, ContainerEvent::LivenessFailed, Some(reason.clone()), now);
+    fn liveness_failed(
+        &mut self,
+        store: &mut Store,
+        id: ContainerId,
+        reason: ContainerReason<'_>,
+        now: Now,
+    ) {
+        store.transition(id, ContainerEvent::LivenessFailed, Some(reason), now);
         store.update_container_record(id, now, |record| record.liveness_failed = true);
         let attempts = store.state.container(id).map_or(0, |record| record.consecutive_restarts);
         if let Some(local_container) = self.containers.get_mut(&id) {

@@ -1,10 +1,10 @@
 //! Containers that ended because their machine or their runtime went down. They start again unless the Compose file says
 //! `restart: "no"`, just as they would on another node if this one stayed down.
 
-use fizz_cluster::state::{ContainerRecord, DesiredState};
+use fizz_cluster::state::{ContainerReason, ContainerRecord, DesiredState, Outage};
 use fizz_model::{ContainerEvent, ContainerId, spec::RestartCondition};
 
-use super::{ContainerAgent, Outage};
+use super::ContainerAgent;
 use crate::{Now, store::Store};
 
 /// The exit status that Docker gives a container whose end it did not see.
@@ -56,11 +56,7 @@ pub(super) fn record_interruption(
         record.consecutive_restarts = 0;
     });
     start_again_later(store, id, now);
-    let reason = match outage {
-        Outage::Machine => ContainerRecord::MACHINE_WENT_DOWN,
-        Outage::Runtime => ContainerRecord::RUNTIME_WENT_DOWN,
-    };
-    store.transition(id, ContainerEvent::Failed, Some(reason.into()), now);
+    store.transition(id, ContainerEvent::Failed, Some(ContainerReason::Interrupted(outage)), now);
 }
 
 /// Has a container without a restart policy start again once it has failed. The others follow their policy.

@@ -3,7 +3,7 @@
 //! A removal is no request to run something again. So a replica gets a new container only if it would have kept running
 //! or been restarted. Otherwise its record stays, with the result of its last run.
 
-use fizz_cluster::state::{ContainerRecord, DesiredState};
+use fizz_cluster::state::{ContainerReason, ContainerRecord, DesiredState};
 use fizz_model::{ContainerEvent, ContainerId, Millis};
 use fizz_reconcile as reconcile;
 
@@ -31,14 +31,15 @@ impl ContainerAgent {
         if record.state.is_up() && is_meant_to_complete(store, record) {
             // It may have completed, as while the daemon was down. So its restart policy decides whether it runs again.
             store.update_container_record(id, now, |it| it.exit_code = Some(UNKNOWN_STATUS));
-            let reason = "it was removed before its result was known";
-            store.transition(id, ContainerEvent::Failed, Some(reason.into()), now);
+            let reason = ContainerReason::Other("it was removed before its result was known");
+            store.transition(id, ContainerEvent::Failed, Some(reason), now);
         }
         if store.state.container(id).is_some_and(|record| keeps_result(store, record, now)) {
             self.containers.entry(id).forget_process();
             return store.update_container_record(id, now, |record| record.runtime_id = None);
         }
-        store.transition(id, ContainerEvent::Failed, Some("it was removed".into()), now);
+        let reason = ContainerReason::Other("it was removed");
+        store.transition(id, ContainerEvent::Failed, Some(reason), now);
         // Its network connection and files still exist.
         store.pending_output.push(Effect::Remove {
             container: id,

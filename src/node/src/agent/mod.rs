@@ -47,6 +47,7 @@ pub use local_container::RuntimeRequest;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use fizz_cluster::state::Outage;
 use fizz_model::{ContainerId, MonotonicTime, WallTime};
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
@@ -64,15 +65,6 @@ pub(super) struct ContainerAgent {
     quorum: Quorum,
     /// Why containers may have ended without this node seeing it.
     outage: Option<Outage>,
-}
-
-/// What has happened since this node last knew the state of its containers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outage {
-    /// The machine was restarted, so no container runs.
-    Machine,
-    /// The runtime did not answer. Its containers may have ended with it.
-    Runtime,
 }
 
 impl ContainerAgent {

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use fizz_cluster::state::{Change, ContainerRecord, DesiredState};
+use fizz_cluster::state::{Change, ContainerReason, ContainerRecord, DesiredState, Outage};
 use fizz_model::{
     ContainerEvent, ContainerId, ContainerName, ContainerState, ImageId, Millis, ObservedContainer,
     RuntimeState, ServiceKey, WallTime,
@@ -13,15 +13,14 @@ use fizz_model::{
 };
 
 use super::{
-    ContainerAgent, Outage,
+    ContainerAgent,
     addresses::note_missing_overlay_address,
     interruptions::{is_interrupted, record_interruption},
     local_container::{BACKOFF_RESET_TIME, NetworkConnection, Operation},
     outside_stops::{end_outside_stops, record_outside_stop},
 };
 use crate::{
-    Effect, EventSubject, Failure, Now, OUT_OF_MEMORY, Observation,
-    deployments::lookup::removal_of, store::Store,
+    Effect, EventSubject, Failure, Now, Observation, deployments::lookup::removal_of, store::Store,
 };
 
 /// The end of a process, as reported by the runtime.
@@ -178,23 +177,23 @@ impl ContainerAgent {
             spec.map_or(RestartCondition::Never, |service| service.deploy.restart.condition);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
         local_container.health_monitor = None;
+        let reason = ContainerReason::parse(&failure.reason);
         if record.is_pruned() {
             // It was only to be created, and keeps the result of its last run.
             local_container.delay_retry(now.monotonic);
-            let reason = format!("it can't be created again: {}", failure.reason);
-            store.update_container_record(id, now, |record| record.reason = Some(reason.into()));
+            let text = format!("it can't be created again: {}", failure.reason);
+            let reason = ContainerReason::Other(&text);
+            store.update_container_record(id, now, |record| record.set_reason(Some(reason)));
         } else if failure.is_transient {
             local_container.delay_retry(now.monotonic);
-            store.update_container_record(id, now, |record| {
-                record.reason = Some(failure.reason.clone())
-            });
+            store.update_container_record(id, now, |record| record.set_reason(Some(reason)));
         } else {
             let awaits_space = restart_condition == RestartCondition::Unset
-                && failure.reason.starts_with(ContainerRecord::DISK_WAS_FULL);
+                && matches!(reason, ContainerReason::DiskFull { .. });
             if awaits_space || restarts_by_policy(restart_condition, ContainerEvent::Failed) {
                 local_container.back_off(first_delay, attempts, now.monotonic);
             }
-            store.transition(id, ContainerEvent::Failed, Some(failure.reason.clone()), now);
+            store.transition(id, ContainerEvent::Failed, Some(reason), now);
         }
     }
 
@@ -405,15 +404,23 @@ impl ContainerAgent {
             return record_interruption(store, id, outage, exit.code, now);
         }
         let attempts = if was_stable { 0 } else { record.consecutive_restarts };
+        let text;
         let (event, reason) = match (exceeded_timeout, exit.code) {
-            (Some(limit), _) => (ContainerEvent::Failed, format!("timed out after {limit}")),
-            (None, 0) => (ContainerEvent::Stopped, "completed".into()),
+            (Some(limit), _) => {
+                text = format!("timed out after {limit}");
+                (ContainerEvent::Failed, ContainerReason::Other(&text))
+            }
+            (None, 0) => (ContainerEvent::Stopped, ContainerReason::Other("completed")),
             (None, code) if is_expected => {
-                (ContainerEvent::Stopped, format!("stopped with status {code}"))
+                text = format!("stopped with status {code}");
+                (ContainerEvent::Stopped, ContainerReason::Other(&text))
             }
             // The runtime also sets this flag if only a child process was killed, however long ago.
-            (None, _) if exit.oom_killed => (ContainerEvent::Failed, OUT_OF_MEMORY.into()),
-            (None, code) => (ContainerEvent::Failed, format!("exited with status {code}")),
+            (None, _) if exit.oom_killed => (ContainerEvent::Failed, ContainerReason::OutOfMemory),
+            (None, code) => {
+                text = format!("exited with status {code}");
+                (ContainerEvent::Failed, ContainerReason::Other(&text))
+            }
         };
         if !is_expected && restarts_by_policy(restart_condition, event) {
             container.back_off(first_delay, attempts, now.monotonic);
@@ -436,7 +443,7 @@ impl ContainerAgent {
             }
         });
         store.transition(id, ContainerEvent::Started, None, now);
-        store.transition(id, event, Some(reason.into()), now);
+        store.transition(id, event, Some(reason), now);
     }
 
     /// Adopts a container that has this node's label but no record, because the data directory is older than the
@@ -503,9 +510,8 @@ impl ContainerAgent {
         match result {
             Err(failure) if !failure.is_transient => {
                 local_container.network_connection = NetworkConnection::ReconnectFailed;
-                store.update_container_record(id, now, |record| {
-                    record.reason = Some(failure.reason)
-                });
+                let reason = ContainerReason::parse(&failure.reason);
+                store.update_container_record(id, now, |record| record.set_reason(Some(reason)));
             }
             Ok(()) if was_observed => {
                 local_container.network_connection = NetworkConnection::ReconnectFailed
@@ -525,7 +531,7 @@ fn fail_unattached_one_offs(store: &mut Store, now: Now) {
     });
     let waiting: Vec<ContainerId> = waiting.map(|container| container.id).collect();
     for id in waiting {
-        let reason = "the daemon restarted before a client attached to it".into();
+        let reason = ContainerReason::Other("the daemon restarted before a client attached to it");
         store.transition(id, ContainerEvent::Failed, Some(reason), now);
     }
 }

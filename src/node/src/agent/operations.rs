@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use fizz_cluster::{
-    state::{ContainerRecord, DesiredState, ServiceRecord},
+    state::{ContainerReason, ContainerRecord, DesiredState, ServiceRecord},
     topology::identity_of,
 };
 use fizz_model::{
@@ -21,7 +21,7 @@ use crate::{
     Activity, Effect, Launch, Now,
     data::replica_volumes::project_for_replica,
     deployments::{lookup::removal_of, replica_requests::is_restart_requested},
-    store::{RESTARTED, Store},
+    store::Store,
     trial_launch::{ImagePolicy, image_policy},
 };
 
@@ -46,10 +46,8 @@ impl ContainerAgent {
             | ContainerState::Healthy
             | ContainerState::Unhealthy => None,
         };
-        // The reason of an interruption has the machine or the runtime as its subject.
-        let link = if record.was_interrupted() { "so the container" } else { "and" };
         let reason: Option<Arc<str>> = if by_policy {
-            last_end.map(|end| format!("{end}, {link}{RESTARTED}").into())
+            last_end.map(|end| ContainerReason::restarted_after(end).to_string().into())
         } else {
             None
         };

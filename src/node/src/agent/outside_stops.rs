@@ -2,10 +2,10 @@
 //!
 //! Such a stop is no failure. The container stays stopped until somebody starts it, or tries to, or the machine reboots.
 
-use fizz_cluster::state::ContainerRecord;
+use fizz_cluster::state::{ContainerReason, Outage};
 use fizz_model::{ContainerEvent, ContainerId, WallTime, spec::RestartCondition};
 
-use super::{ContainerAgent, Outage, local_container::RuntimeRequest};
+use super::{ContainerAgent, local_container::RuntimeRequest};
 use crate::{Now, store::Store};
 
 impl ContainerAgent {
@@ -39,8 +39,7 @@ pub(super) fn record_outside_stop(store: &mut Store, id: ContainerId, status: i6
         record.consecutive_restarts = 0;
         record.stopped_on_request = true;
     });
-    let reason = ContainerRecord::STOPPED_OUTSIDE.into();
-    store.transition(id, ContainerEvent::Stopped, Some(reason), now);
+    store.transition(id, ContainerEvent::Stopped, Some(ContainerReason::StoppedOutside), now);
 }
 
 /// Starts the containers again that another tool had stopped before the machine rebooted. That tool has ended, or was part

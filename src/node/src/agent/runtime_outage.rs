@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use fizz_cluster::state::{ContainerReason, Outage};
 use fizz_model::{ContainerEvent, ContainerId, ServiceKey, WallTime};
 
 use super::{
-    ContainerAgent, Outage,
+    ContainerAgent,
     interruptions::{is_interrupted, start_again_later},
 };
 use crate::{EventSubject, Now, RuntimeStatus, store::Store};
@@ -20,7 +21,7 @@ impl ContainerAgent {
         if store.runtime_failover_at().is_none_or(|deadline| deadline > now.monotonic) {
             return;
         }
-        let reason: Arc<str> = format!("the container runtime is down: {reason}").into();
+        let reason = format!("the container runtime is down: {reason}");
         store.host.runtime.mark_unavailable();
         let failed = store.state.containers().filter(|container| {
             let is_local_replica = container.node == store.me && container.one_off.is_none();
@@ -37,7 +38,12 @@ impl ContainerAgent {
             if store.state.container(id).is_some_and(|it| is_interrupted(store, it, 0)) {
                 start_again_later(store, id, now);
             }
-            store.transition(id, ContainerEvent::Failed, Some(reason.clone()), now);
+            store.transition(
+                id,
+                ContainerEvent::Failed,
+                Some(ContainerReason::Other(&reason)),
+                now,
+            );
         }
         store.work_queue.enqueue_all();
     }

@@ -7,7 +7,7 @@ use std::{
 
 use fizz_cluster::state::{
     ClusterState, DeploymentRecord, DesiredState, RevertRecord, RevisionKey, RevisionRecord,
-    Rollout, ServiceRecord, Stage, Template,
+    Rollout, RolloutFailure, ServiceRecord, Stage, Template,
 };
 use fizz_model::{
     ProjectName, ServiceKey, ServiceName,
@@ -54,9 +54,6 @@ use crate::{
     store::Store,
 };
 
-/// The reason for the rollback of an aborted rollout.
-pub const ROLLOUT_ABORTED: &str = "it was aborted";
-
 /// Pauses, resumes, promotes or aborts rollouts.
 pub(crate) fn control_rollout(
     store: &mut Store,
@@ -92,7 +89,9 @@ pub(crate) fn control_rollout(
                 record.start_requests += u64::from(record.rollout.last_failure.is_some());
                 record.rollout = Rollout { stage, last_failure: None };
             }
-            RolloutVerb::Abort => reconcile::roll_back(record, Some(ROLLOUT_ABORTED.into())),
+            RolloutVerb::Abort => {
+                reconcile::roll_back(record, Some(RolloutFailure::Aborted.text().into()))
+            }
         });
         if verb == RolloutVerb::Abort {
             roll_back_init_containers(store, &key, now);

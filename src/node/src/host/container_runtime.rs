@@ -3,15 +3,9 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::NodeRecord;
+use fizz_cluster::state::{AdvertisedRuntime, NodeRecord};
 use fizz_model::{Millis, MonotonicTime};
 use fizz_scheduler::RuntimeAvailability;
-
-/// The runtime in the record of a node that is configured to run no containers.
-pub const NO_RUNTIME: &str = "none";
-
-/// The runtime in the record of a node whose runtime has not answered for a long time.
-pub(crate) const RUNTIME_UNAVAILABLE: &str = "none (it is away)";
 
 /// The time after which a runtime that does not answer is advertised as unavailable.
 const OUTAGE_MAX: Millis = Millis::from_secs(60);
@@ -87,7 +81,7 @@ impl ContainerRuntime {
 
     /// Advertises the runtime as unavailable.
     pub(crate) fn mark_unavailable(&mut self) {
-        self.advertised = Some(RUNTIME_UNAVAILABLE.to_owned());
+        self.advertised = Some(AdvertisedRuntime::Unavailable.text().to_owned());
     }
 
     /// Whether the runtime answers and has listed its containers.
@@ -108,10 +102,10 @@ impl ContainerRuntime {
 /// The availability of a node's runtime according to its record. A runtime that is missing in the record may answer
 /// again soon, and so counts as available.
 pub(crate) fn availability_of(record: &NodeRecord) -> RuntimeAvailability {
-    match record.runtime.as_deref() {
-        Some(NO_RUNTIME) => RuntimeAvailability::None,
-        Some(RUNTIME_UNAVAILABLE) => RuntimeAvailability::Unavailable,
-        Some(_) | None => RuntimeAvailability::Available,
+    match record.runtime.as_deref().map(AdvertisedRuntime::parse) {
+        Some(AdvertisedRuntime::Disabled) => RuntimeAvailability::None,
+        Some(AdvertisedRuntime::Unavailable) => RuntimeAvailability::Unavailable,
+        Some(AdvertisedRuntime::Named(_)) | None => RuntimeAvailability::Available,
     }
 }
 
@@ -135,10 +129,10 @@ mod tests {
         runtime.mark_unavailable();
         assert_eq!(
             (runtime.advertised().as_deref(), runtime.unavailable_at()),
-            (Some(RUNTIME_UNAVAILABLE), None)
+            (Some("none (it is away)"), None)
         );
         runtime.found("docker 30");
-        assert_eq!(runtime.advertised().as_deref(), Some(RUNTIME_UNAVAILABLE));
+        assert_eq!(runtime.advertised().as_deref(), Some("none (it is away)"));
         assert!(runtime.containers_listed());
         assert_eq!(runtime.advertised().as_deref(), Some("docker 30"));
     }

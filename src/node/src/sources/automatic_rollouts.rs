@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{
-    Change, ClusterState, FailedRolloutRecord, ServiceRecord, Stage, Template,
+    Change, ClusterState, FailedRolloutRecord, RolloutFailure, ServiceRecord, Stage, Template,
 };
 use fizz_model::{ContainerState, ProjectName, ServiceKey, spec::FailureAction};
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{failures::REASON_CHARS_MAX, provenance::read_key};
 use crate::{
-    NodeView, Now, ROLLOUT_ABORTED, Refusal, RollbackRequest,
+    NodeView, Now, Refusal, RollbackRequest,
     deployments::rollout::{RollbackData, roll_back},
     store::Store,
 };
@@ -118,15 +118,16 @@ impl NodeView {
                 let failure =
                     record.rollout.last_failure.as_ref().filter(|(hash, _)| *hash == template.hash);
                 let is_rolling = record.rollout.stage != Stage::Done;
-                let reason = match failure {
-                    Some((_, reason)) => reason.to_string(),
+                let reason = match failure.map(|(_, reason)| RolloutFailure::parse(reason)) {
+                    Some(RolloutFailure::Aborted) => return None,
+                    Some(RolloutFailure::Failed(reason)) => reason.to_owned(),
                     None if is_rolling => match self.stuck.get(key) {
                         Some(reason) => reason.to_string(),
                         None => self.failing_replica(key, record)?,
                     },
                     None => return None,
                 };
-                (reason != ROLLOUT_ABORTED).then(|| format!("{}: {reason}", key.service))
+                Some(format!("{}: {reason}", key.service))
             });
         Some((rollout.version, reasons.next()?))
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use fizz_cluster::state::{RevisionKey, Stage};
+use fizz_cluster::state::{RevisionKey, RolloutFailure, Stage};
 use fizz_model::ProjectName;
 
 use super::AutomaticRollout;
-use crate::{NodeView, ROLLOUT_ABORTED, deployments::failed_versions::failed_template};
+use crate::{NodeView, deployments::failed_versions::failed_template};
 
 /// What has become of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ impl NodeView {
                 revision.services.get(&key.service).is_some_and(|it| it.is_same(&template))
             });
             let Some((last, _)) = with_template.last() else { continue };
-            if **reason == *ROLLOUT_ABORTED {
+            if RolloutFailure::parse(reason) == RolloutFailure::Aborted {
                 ended.entry(last.version).or_insert(VersionResult::RolledBack);
             } else {
                 ended.insert(

@@ -45,9 +45,6 @@ use node_cache::NodeCache;
 use pending_output::PendingOutput;
 use work_queue::WorkQueue;
 
-/// The end of the reason for a container's state if its restart policy has restarted it.
-pub(crate) const RESTARTED: &str = " was restarted";
-
 /// What all controllers of a node read, and where they write to.
 #[derive(Debug)]
 pub(super) struct Store {

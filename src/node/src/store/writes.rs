@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{
-    Change, ChangedRecord, ClusterState, ContainerRecord, Feature, StateUpdate,
+    Change, ChangedRecord, ClusterState, ContainerReason, ContainerRecord, Feature, StateUpdate,
 };
 use fizz_model::{ContainerEvent, ContainerId, ContainerState, NodeId, NodeState};
 
-use super::{RESTARTED, Store};
+use super::Store;
 use crate::{Activity, ApiEvent, EventSubject, Now};
 
 impl Store {
@@ -138,26 +138,30 @@ impl Store {
         &mut self,
         id: ContainerId,
         event: ContainerEvent,
-        reason: Option<Arc<str>>,
+        reason: Option<ContainerReason<'_>>,
         now: Now,
     ) {
-        let reason = reason.map(join_lines);
         let Some(record) = self.state.container(id) else { return };
         if (record.state, event) == (ContainerState::Healthy, ContainerEvent::Failed) {
             // The state machine has no transition from healthy to failed, so the container becomes unhealthy first.
-            self.transition(id, ContainerEvent::BecameUnhealthy, reason.clone(), now);
+            self.transition(id, ContainerEvent::BecameUnhealthy, reason, now);
         }
         let Some(record) = self.state.container(id) else { return };
         let Ok(state) = record.state.next(event) else { return };
         if state == record.state {
             return;
         }
+        let reason = reason.map(on_one_line);
         // Why it was restarted stays the reason until this run has one of its own.
-        let restart = record.reason.clone().filter(|it| state.is_up() && it.ends_with(RESTARTED));
+        let keeps_reason = reason.is_none()
+            && state.is_up()
+            && record.parsed_reason().is_some_and(ContainerReason::is_restart);
         self.update_container_record(id, now, |record| {
             record.state = state;
             record.state_since = now.wall;
-            record.reason = reason.clone().or(restart);
+            if !keeps_reason {
+                record.reason.clone_from(&reason);
+            }
         });
         self.notify_container_state(id, state, reason);
     }
@@ -201,11 +205,12 @@ impl Store {
     }
 }
 
-/// Joins the lines of a reason, as listings show only one line. Health checks and runtimes often report several.
-fn join_lines(reason: Arc<str>) -> Arc<str> {
-    if !reason.contains('\n') {
-        return reason;
+/// The text of a reason with its lines joined, as listings show only one. Health checks and runtimes often report several.
+fn on_one_line(reason: ContainerReason<'_>) -> Arc<str> {
+    let text = reason.to_string();
+    if !text.contains('\n') {
+        return text.into();
     }
-    let lines = reason.lines().map(str::trim).filter(|line| !line.is_empty());
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.collect::<Vec<_>>().join("; ").into()
 }

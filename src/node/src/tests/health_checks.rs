@@ -103,7 +103,7 @@ fn a_restarted_container_says_why_its_last_run_ended() {
 #[test]
 fn a_killed_child_process_matters_only_if_the_container_fails() {
     for (code, state, reason) in
-        [(0, S::Stopped, "completed"), (1, S::Failed, crate::OUT_OF_MEMORY)]
+        [(0, S::Stopped, "completed"), (1, S::Failed, "killed: out of memory")]
     {
         let mut harness = Harness::new();
         harness.up(json!({"job": {"image": "job"}}));

@@ -11,14 +11,14 @@ mod replicas;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_cluster::{
-    state::{ContainerRecord, DesiredState, ServiceRecord, Stage},
+    state::{ContainerRecord, DesiredState, RolloutFailure, ServiceRecord, Stage},
     topology::Primaries,
 };
 use fizz_model::{
     ContainerState, Millis, ProjectName, ServiceKey, WallTime,
     spec::{HttpRoute, ServiceSpec},
 };
-use fizz_node::{NodeView, ROLLOUT_ABORTED};
+use fizz_node::NodeView;
 use fizz_wire::{AlertKind, SubjectKind};
 
 use crate::{
@@ -250,7 +250,7 @@ impl Service<'_> {
         let is_wanted =
             newest.services.get(&self.key.service).is_some_and(|it| it.hash == *version);
         let title = match self.record.rollout.stage {
-            _ if &**reason == ROLLOUT_ABORTED => return None,
+            _ if RolloutFailure::parse(reason) == RolloutFailure::Aborted => return None,
             Stage::Paused => "could not be updated, and its rollout is paused",
             Stage::RollingBack | Stage::Done
                 if !is_wanted || self.now > newest.created + ROLLBACK_REPORTED =>

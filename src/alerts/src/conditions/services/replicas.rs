@@ -1,6 +1,8 @@
 //! The problems of a service's replicas.
 
-use fizz_cluster::state::{Availability, ContainerRecord, DesiredState, Stage};
+use fizz_cluster::state::{
+    Availability, ContainerReason, ContainerRecord, DesiredState, Outage, Stage,
+};
 use fizz_model::{
     ContainerState, Millis, ServiceKey,
     spec::{DependencyCondition, RestartCondition, ServiceSpec},
@@ -34,8 +36,8 @@ const OUTSIDE_STOP_TIME_MAX: Millis = Millis::from_secs(3_600);
 
 /// Whether a container works again after its first start since a reboot. The reboot is its node's problem.
 fn is_back_after_reboot(container: &ContainerRecord) -> bool {
-    let reason = container.reason.as_deref().unwrap_or_default();
-    container.is_healthy() && reason.starts_with(ContainerRecord::MACHINE_WENT_DOWN)
+    let outage = container.parsed_reason().and_then(ContainerReason::outage);
+    container.is_healthy() && outage == Some(Outage::Machine)
 }
 
 impl Service<'_> {

@@ -8,7 +8,10 @@ use fizz_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::service::{ServiceRecord, Stage, Template};
+use super::{
+    container_reason::{self, ContainerReason},
+    service::{ServiceRecord, Stage, Template},
+};
 use crate::state::{
     codec_error::CodecError,
     encoding_version::{EncodingVersion, Feature},
@@ -21,10 +24,6 @@ pub const PRIMARY_CHECKS: Feature =
 
 /// The bit of the encoded state that is set while a container passes its primary check.
 const PRIMARY_BIT: u8 = 0x80;
-
-/// The reason for the state of a paused container. The encoding has no field for a pause, and earlier releases show
-/// this text.
-const PAUSED: &str = "paused";
 
 /// The identity and the status of a container. Only the container's node writes it.
 ///
@@ -69,7 +68,7 @@ pub struct ContainerRecord {
     pub state_since: WallTime,
     /// When it was recorded.
     pub created: WallTime,
-    /// The reason for its state.
+    /// The reason for its state, as text for users. To decide by it, use [`Self::parsed_reason`].
     pub reason: Option<Arc<str>>,
     /// The exit status of its last run.
     pub exit_code: Option<i64>,
@@ -118,52 +117,64 @@ impl ContainerRecord {
     }
 
     /// The reason of a container that ended because its machine went down.
-    pub const MACHINE_WENT_DOWN: &str = "its machine went down";
+    pub const MACHINE_WENT_DOWN: &str = container_reason::MACHINE_WENT_DOWN;
 
     /// The reason of a container that ended because its runtime went down.
-    pub const RUNTIME_WENT_DOWN: &str = "the container runtime went down";
+    pub const RUNTIME_WENT_DOWN: &str = container_reason::RUNTIME_WENT_DOWN;
 
     /// The reason of a container that another tool has stopped, as with `docker stop`.
     #[doc(hidden)]
-    pub const STOPPED_OUTSIDE: &str = "it was stopped outside Fizz";
+    pub const STOPPED_OUTSIDE: &str = container_reason::STOPPED_OUTSIDE;
 
     /// The beginning of the reason of a container that could not be created or started for lack of space.
     #[doc(hidden)]
-    pub const DISK_WAS_FULL: &str = "its node's disk was full";
+    pub const DISK_WAS_FULL: &str = container_reason::DISK_WAS_FULL;
+
+    /// The reason for its state.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn parsed_reason(&self) -> Option<ContainerReason<'_>> {
+        self.reason.as_deref().map(ContainerReason::parse)
+    }
+
+    /// Sets the reason for its state.
+    #[doc(hidden)]
+    pub fn set_reason(&mut self, reason: Option<ContainerReason<'_>>) {
+        self.reason = reason.map(|reason| reason.to_string().into());
+    }
 
     /// Whether a full disk has kept it from starting.
     #[must_use]
     #[doc(hidden)]
     pub fn lacked_space(&self) -> bool {
-        let reason = self.reason.as_deref().unwrap_or_default();
-        self.state == ContainerState::Failed && reason.starts_with(Self::DISK_WAS_FULL)
+        self.state == ContainerState::Failed
+            && matches!(self.parsed_reason(), Some(ContainerReason::DiskFull { .. }))
     }
 
     /// Whether another tool has stopped it.
     #[must_use]
     #[doc(hidden)]
     pub fn was_stopped_outside(&self) -> bool {
-        self.stopped_on_request && self.reason.as_deref() == Some(Self::STOPPED_OUTSIDE)
+        self.stopped_on_request && self.parsed_reason() == Some(ContainerReason::StoppedOutside)
     }
 
     /// Whether its last end was that of its machine or its runtime, and so says nothing about its version.
     #[must_use]
     pub fn was_interrupted(&self) -> bool {
-        let reason = self.reason.as_deref().unwrap_or_default();
-        [Self::MACHINE_WENT_DOWN, Self::RUNTIME_WENT_DOWN].iter().any(|it| reason.starts_with(it))
+        self.parsed_reason().and_then(ContainerReason::outage).is_some()
     }
 
     /// Whether its processes are frozen, as by `docker pause` or for a backup. Never true while it is unhealthy.
     #[must_use]
     pub fn is_paused(&self) -> bool {
-        self.state.is_up() && self.reason.as_deref() == Some(PAUSED)
+        self.state.is_up() && self.parsed_reason() == Some(ContainerReason::Paused)
     }
 
     /// Records whether its processes are frozen. An unhealthy container keeps the reason for that.
     pub fn set_paused(&mut self, is_paused: bool) {
         let is_well = matches!(self.state, ContainerState::Running | ContainerState::Healthy);
         if is_well && is_paused != self.is_paused() {
-            self.reason = is_paused.then(|| PAUSED.into());
+            self.set_reason(is_paused.then_some(ContainerReason::Paused));
         }
     }
 

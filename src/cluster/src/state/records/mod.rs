@@ -11,6 +11,7 @@ mod bootstrap;
 mod certificate;
 mod console;
 mod container;
+mod container_reason;
 mod data;
 mod deployment;
 mod dns;
@@ -27,6 +28,7 @@ mod secret;
 mod service;
 mod source;
 mod standby;
+mod stored_texts;
 mod trust;
 mod turn;
 mod undo;
@@ -42,6 +44,7 @@ pub use certificate::{
 };
 pub use console::{CONSOLE_SERVICE, ConsoleRecord, LoginRecord};
 pub use container::{AppliedStarts, ContainerRecord, OneOff, PRIMARY_CHECKS};
+pub use container_reason::{ContainerReason, Outage};
 pub use data::{
     BackupRepository, BackupStatus, DataCondition, DataFinding, DataIdentity, DataKey, DataKind,
     DataLoss, DataRecord,
@@ -60,9 +63,7 @@ pub use floating::{
 };
 pub use grant::GrantRecord;
 pub use image_check::{IMAGE_UPDATES, ImageCheckRecord, KnownImage};
-pub use node::{
-    Admission, Availability, FIREWALL_BY_SETTING, MeshRecord, NodeRecord, NodeSettings,
-};
+pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
 pub use notice::{BackupNotice, NoticeKind, NoticeRecord};
 pub use notification::{
     AlertNews, ChannelFailure, ChannelRecord, DeliveryKey, DeliveryRecord, SilenceRecord,
@@ -76,6 +77,7 @@ pub use source::{
     RepositoryRecord, SOURCES, SourceRecord, SourceSecret, SourceStage, SourceStatusRecord,
 };
 pub use standby::StandbyRecord;
+pub use stored_texts::{AdvertisedRuntime, FirewallReason, RolloutFailure};
 pub use trust::PROJECT_RIGHTS;
 pub use turn::{Disruption, MemberId, Ticket, TurnKey, TurnRecord};
 pub use undo::{RevertRecord, RevertStage, SnapshotKey, SnapshotRecord, SnapshotStage};

@@ -119,9 +119,6 @@ pub struct NodeSettings {
     pub availability: Availability,
 }
 
-/// The value of [`MeshRecord::ingress_degraded`] for a node on which the user has chosen the firewall.
-pub const FIREWALL_BY_SETTING: &str = "`network.ingress` is `firewall`";
-
 /// A node's settings for the WireGuard mesh, which carries the overlay network of the containers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeshRecord {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::{secrets::VaultError, state::ContainerRecord};
+use fizz_cluster::{secrets::VaultError, state::ContainerReason};
 use fizz_node::Failure;
 use fizz_runtime::RuntimeError;
 
@@ -20,7 +20,7 @@ pub(super) fn permanent_failure(reason: impl AsRef<str>) -> Failure {
 /// has failed moves to a node with space.
 fn naming_full_disk(reason: &str) -> Arc<str> {
     if reason.to_lowercase().contains("no space left on device") {
-        format!("{}: {reason}", ContainerRecord::DISK_WAS_FULL).into()
+        ContainerReason::DiskFull { error: Some(reason) }.to_string().into()
     } else {
         reason.into()
     }
@@ -61,7 +61,8 @@ mod tests {
         };
         let of_daemon = permanent_failure(std::io::Error::from(nix::Error::ENOSPC).to_string());
         for failure in [of_engine("mkdir /rootfs: no space left on device"), of_daemon] {
-            assert!(failure.reason.starts_with(ContainerRecord::DISK_WAS_FULL), "{failure:?}");
+            let reason = ContainerReason::parse(&failure.reason);
+            assert!(matches!(reason, ContainerReason::DiskFull { .. }), "{failure:?}");
             assert!(!failure.is_transient);
         }
         assert_eq!(&*of_engine("permission denied").reason, "start: permission denied");

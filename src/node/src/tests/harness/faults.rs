@@ -77,7 +77,7 @@ impl Harness {
 
     /// From now on, the disk has no space for containers from an image.
     pub(crate) fn lack_space_for(&mut self, image: &str) {
-        let reason = state::ContainerRecord::DISK_WAS_FULL.into();
+        let reason = state::ContainerReason::DiskFull { error: None }.to_string().into();
         self.refused_images.insert(image.to_owned(), Failure { reason, is_transient: false });
     }
 
