@@ -144,8 +144,8 @@ pub use services::{
 };
 pub use sources::{
     Commit, ParseVariables, ParsedVariables, PastedFile, PlanSource, SavedRepositoryKeys,
-    SavedSources, SetSource, SetVariables, Source, SourceAction, SourceFile, SourceLog, SourcePlan,
-    SourceSettings, SourceState, SourceVerb, Variable, Webhook,
+    SavedSources, SetSource, SetVariables, Source, SourceAction, SourceFile, SourceLog,
+    SourceLogLine, SourcePlan, SourceSettings, SourceState, SourceVerb, Variable, Webhook,
 };
 pub use upgrade::{
     NodeUpgradeState, Program, StartUpgrade, Upgrade, UpgradeAction, UpgradeNode, UpgradeState,

@@ -1,6 +1,6 @@
 //! Sources, from which the nodes deploy projects by themselves, and the variables of those projects.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -199,6 +199,34 @@ pub struct SourceLog {
     pub next: u64,
 }
 
+/// A line of a [`SourceLog`]. Clients of all releases know the beginning of a failure's line, so it never changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceLogLine<'a> {
+    /// The attempt has failed for this reason, which may continue on the next lines.
+    Failure(&'a str),
+    /// Any other output.
+    Output(&'a str),
+}
+
+impl<'a> SourceLogLine<'a> {
+    const FAILURE_PREFIX: &'static str = "Failed: ";
+
+    /// What a line stands for.
+    #[must_use]
+    pub fn parse(line: &'a str) -> Self {
+        line.strip_prefix(Self::FAILURE_PREFIX).map_or(Self::Output(line), Self::Failure)
+    }
+}
+
+impl fmt::Display for SourceLogLine<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failure(reason) => write!(f, "{}{reason}", Self::FAILURE_PREFIX),
+            Self::Output(line) => f.write_str(line),
+        }
+    }
+}
+
 /// The text of a pasted Compose file.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct SourceFile {
@@ -306,4 +334,20 @@ pub struct SavedRepositoryKeys {
     /// Its token, its private keys and the secret of its webhook, as JSON.
     #[schema(value_type = String)]
     pub credentials: SecretValue,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_of_a_log_have_their_released_texts() {
+        for (line, text) in [
+            (SourceLogLine::Failure("no such branch"), "Failed: no such branch"),
+            (SourceLogLine::Output("Building web"), "Building web"),
+        ] {
+            assert_eq!(line.to_string(), text);
+            assert_eq!(SourceLogLine::parse(text), line);
+        }
+    }
 }

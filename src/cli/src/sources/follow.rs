@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fizz_wire::{Source, SourceState};
+use fizz_wire::{Source, SourceLogLine, SourceState};
 use tokio::time::sleep;
 
 use crate::{error::CliError, invocation::Invocation};
@@ -92,8 +92,11 @@ pub(super) async fn attempt_after(
         if current.started_ms != earlier || !is_changing(&current) {
             // The error below has the reason.
             let lines = cursor.read(invocation, project).await?;
-            for line in lines.iter().take_while(|line| !line.starts_with("Failed: ")) {
-                output.note(line);
+            for line in &lines {
+                match SourceLogLine::parse(line) {
+                    SourceLogLine::Failure(_) => break,
+                    SourceLogLine::Output(text) => output.note(text),
+                }
             }
         }
         if !is_changing(&current) {

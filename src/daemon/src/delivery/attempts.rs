@@ -14,7 +14,7 @@ use fizz_node::{
     NodeView, Request,
     sources::{AutomaticRollout, Provenance, Rollback, Source, SourceRequest, next_failure},
 };
-use fizz_wire::{Deploy, ProblemKind};
+use fizz_wire::{Deploy, ProblemKind, SourceLogLine};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -155,7 +155,7 @@ impl<'a> Attempt<'a> {
             };
             let reason = failure.into_text();
             warn!(%project, reason, "can't deploy a source");
-            log.add(&format!("Failed: {reason}"));
+            log.add(&SourceLogLine::Failure(&reason).to_string());
             stage
         });
         drop(self.record().await);
