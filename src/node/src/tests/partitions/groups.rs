@@ -1,11 +1,11 @@
 //! Groups, and requests for single replicas. The simulator checks the rule itself under faults.
 
 use fizz_cluster::state::EncodingVersion;
-use fizz_model::{ContainerState, Slot};
+use fizz_model::{ContainerState, Slot, WallTime};
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use crate::{ConfiguredBackup, DeployRequest, Request, ServiceVerb};
+use crate::{DeployRequest, Request, ScheduleProgress, ServiceVerb, plan_backups};
 
 const RESTART: ServiceVerb = ServiceVerb::Restart { grace: None, no_deps: false };
 
@@ -196,11 +196,8 @@ fn groups_and_single_replicas_need_all_nodes_to_support_them() {
 fn backup_sources(cluster: &Cluster) -> Vec<String> {
     let views = (0..3).map(|node| cluster.view(node));
     let made = views.flat_map(|view| {
-        let own = ConfiguredBackup::all(&view).filter(|it| {
-            it.source.holders(&view).contains(&view.me)
-                && !it.is_left_to_other_member(&view, view.me)
-        });
-        own.map(|it| it.source.to_string()).collect::<Vec<_>>()
+        let plan = plan_backups(&view, |_| ScheduleProgress::default(), WallTime(0));
+        plan.own.into_iter().map(|backup| backup.source.to_string())
     });
     made.collect()
 }
