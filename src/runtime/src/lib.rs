@@ -21,16 +21,13 @@ mod mount_point;
 mod none;
 mod options;
 mod progress;
+mod registry_client;
 mod signals;
 mod traffic;
 mod weak_map;
 
 pub use build_memory::BuildMemory;
-pub use containerd::{
-    Containerd,
-    registry::{DigestCache, LookupError, Repository, newest_image},
-    run_container_subprogram,
-};
+pub use containerd::{Containerd, run_container_subprogram};
 pub use contract::{
     AttachRequest, BuildRequest, ComposeChange, ComposeContainer, ComposeMount, ComposeMountKind,
     ContainerStats, ContainerSummary, CreateContainer, Credentials, ExecRequest, ExecSession,
@@ -48,5 +45,6 @@ pub use machine::{is_installed, memory_bytes};
 pub use mount_point::is_mount_point;
 pub use none::NoRuntime;
 pub use options::mount_options;
+pub use registry_client::{DigestCache, LookupError, Repository, newest_image};
 pub use signals::signal_number;
 pub use weak_map::WeakMap;

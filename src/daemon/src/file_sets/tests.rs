@@ -94,6 +94,26 @@ impl Node {
 }
 
 #[test]
+fn the_manifest_of_a_set_never_changes() {
+    let (_, mounted) = Node::new().load("./data:/data", "a=1").unwrap();
+    let set = &mounted.sets[0];
+    let expected = format!(
+        concat!(
+            r#"{{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","#,
+            r#""artifactType":"application/vnd.fizz.files.v1","#,
+            r#""config":{{"mediaType":"application/vnd.oci.empty.v1+json","digest":"{}","size":2}},"#,
+            r#""layers":[{{"mediaType":"application/json","digest":"{}","size":{}}},"#,
+            r#"{{"mediaType":"application/octet-stream","digest":"{}","size":1}}]}}"#,
+        ),
+        Digest::of(b"{}"),
+        Digest::of(set.list.as_bytes()),
+        set.list.len(),
+        Digest::of(b"1"),
+    );
+    assert_eq!(set.manifest, expected);
+}
+
+#[test]
 fn a_commit_changes_only_what_came_from_git() {
     let node = Node::new();
     let first = "a/updated=1 removed=1 edited=1 both=1 dropped=1 deleted=1";

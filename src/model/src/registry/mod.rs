@@ -5,6 +5,7 @@
 //! [`ImageName`] is the name of an image that the cluster stores.
 
 mod digest;
+pub mod manifest;
 mod name;
 pub mod oci;
 mod reference;

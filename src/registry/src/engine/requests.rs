@@ -26,7 +26,7 @@ use super::{
 use crate::{
     Digest,
     error::RegistryError,
-    manifest::{MANIFEST_BYTES_MAX, Manifest},
+    manifest::{MANIFEST_BYTES_MAX, parse_manifest},
     store::{BlobReader, CHUNK_BYTES, Store},
 };
 
@@ -115,7 +115,7 @@ impl Handler {
         };
         let bytes = bytes.ok_or_else(unknown)?;
         let headers = [
-            ("content-type", Manifest::parse(&bytes).map_err(|_| unknown())?.media_type),
+            ("content-type", parse_manifest(&bytes).map_err(|_| unknown())?.media_type),
             ("content-length", &bytes.len().to_string()),
             (DIGEST_HEADER, &text),
             ("etag", &format!("\"{text}\"")),
@@ -142,7 +142,7 @@ impl Handler {
             return Err(RegistryError::DigestMismatch(parse_digest(reference)?).into());
         }
         let stored = self.store.run(move |store| {
-            Manifest::parse(&bytes)?;
+            parse_manifest(&bytes)?;
             let pin = store.blobs.put(&bytes)?;
             store.blobs.pins.settle(&store.add(pin.digest())?);
             Ok(pin)

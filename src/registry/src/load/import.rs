@@ -4,7 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use fizz_model::registry::oci::{DOCKER_MANIFEST, OCI_MANIFEST};
+use fizz_model::registry::{
+    manifest::strict::{Descriptor, Index, Manifest},
+    oci::{DOCKER_MANIFEST, OCI_MANIFEST},
+};
 use flate2::read::GzEncoder;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -14,7 +17,7 @@ use super::archive::{Archive, GZIP_MAGIC, ZSTD_MAGIC, invalid, other_compression
 use crate::{
     Digest, ImageName,
     error::RegistryError,
-    manifest::{Descriptor, MANIFEST_BYTES_MAX, Manifest},
+    manifest::{MANIFEST_BYTES_MAX, parse_manifest},
     store::{CHUNK_BYTES, Pin, Staged, Store},
 };
 
@@ -38,11 +41,6 @@ struct SavedImage {
     config: String,
     repo_tags: Option<Vec<String>>,
     layers: Option<Vec<String>>,
-}
-
-#[derive(Deserialize)]
-struct Index {
-    manifests: Option<Vec<Descriptor>>,
 }
 
 #[derive(Deserialize)]
@@ -161,7 +159,7 @@ impl<'a> Import<'a> {
         self.check_cancelled()?;
         let Some(file) = self.oci_blob(descriptor)? else { return Ok(None) };
         let bytes = read(file, &descriptor.digest.to_string())?;
-        let manifest = Manifest::parse(&bytes)?;
+        let manifest = parse_manifest(&bytes)?;
         let original: Value = serde_json::from_slice(&bytes).map_err(invalid)?;
         if !original.is_object() {
             return Err(invalid(format!("{} is not a JSON object", descriptor.digest)));

@@ -122,6 +122,26 @@ async fn an_archive_of_docker_gives_the_same_image_on_every_node_gzipped_or_not(
 }
 
 #[tokio::test]
+async fn the_manifest_written_for_an_archive_of_docker_never_changes() {
+    // A compressed layer is stored as it is.
+    let layer: &[u8] = b"\x1f\x8b\x08 and so on";
+    let config = config("amd64", &[layer]);
+    let expected = format!(
+        concat!(
+            r#"{{"schemaVersion":2,"mediaType":"application/vnd.docker.distribution.manifest.v2+json","#,
+            r#""config":{{"mediaType":"application/vnd.docker.container.image.v1+json","size":{},"digest":"{}"}},"#,
+            r#""layers":[{{"mediaType":"application/vnd.docker.image.rootfs.diff.tar.gzip","size":{},"digest":"{}"}}]}}"#,
+        ),
+        config.len(),
+        Digest::of(config.as_bytes()),
+        layer.len(),
+        Digest::of(layer),
+    );
+    let loaded = load(&TestStore::new(), saved(layer)).await.unwrap();
+    assert_eq!(loaded[0].1, Digest::of(expected.as_bytes()));
+}
+
+#[tokio::test]
 async fn a_known_layer_is_not_compressed_again_until_it_is_collected() {
     let store = TestStore::new();
     let layer = noise(1, 1000);

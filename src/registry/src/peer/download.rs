@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::BytesMut;
+use fizz_model::registry::manifest::strict::{MANIFESTS_MAX, Manifest};
 use fizz_runtime::WeakMap;
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::{
@@ -25,7 +26,7 @@ use super::{
 use crate::{
     Digest,
     error::RegistryError,
-    manifest::{MANIFEST_BYTES_MAX, MANIFESTS_MAX, Manifest, too_many_manifests},
+    manifest::{MANIFEST_BYTES_MAX, parse_manifest, too_many_manifests},
     store::{BLOB_BYTES_MAX, CHUNK_BYTES, Partial, Store},
 };
 
@@ -142,10 +143,10 @@ impl Downloads {
         };
         // Reading comes first, as it removes a corrupt file.
         if let Some(bytes) = read().await? {
-            return Manifest::parse(&bytes);
+            return parse_manifest(&bytes);
         }
         self.fetch_blob(digest, Size::UpToManifestLimit, holders).await?;
-        Manifest::parse(&read().await?.ok_or_else(|| RegistryError::MissingBlob(digest.clone()))?)
+        parse_manifest(&read().await?.ok_or_else(|| RegistryError::MissingBlob(digest.clone()))?)
     }
 
     async fn fetch_blob(

@@ -3,7 +3,7 @@
 use std::{fs::File, io::Read};
 
 use super::{CHUNK_BYTES, Pin, Store};
-use crate::{Digest, error::RegistryError, hasher::Hasher, manifest::Manifest};
+use crate::{Digest, error::RegistryError, hasher::Hasher, manifest::parse_manifest};
 
 /// Keeps an artifact from garbage collection until it is dropped.
 pub struct HeldArtifact {
@@ -46,7 +46,7 @@ impl Store {
         let manifest = self.blobs.read_document(digest)?;
         let manifest = manifest.ok_or_else(|| RegistryError::UnknownImage(digest.clone()))?;
         let mut layers = vec![];
-        for layer in Manifest::parse(&manifest)?.layers {
+        for layer in parse_manifest(&manifest)?.layers {
             let path = self.blobs.path(&layer.digest);
             let file = File::open(&path).map_err(RegistryError::file("read", &path))?;
             layers.push((layer.digest, file));

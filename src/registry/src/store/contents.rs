@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fizz_model::registry::manifest::strict::{Descriptor, MANIFESTS_MAX};
+
 use super::blobs::Blobs;
 use crate::{
     Digest,
     error::RegistryError,
-    manifest::{self, Descriptor, MANIFESTS_MAX, Manifest, too_many_manifests},
+    manifest::{self, parse_manifest, too_many_manifests},
 };
 
 /// What an image consists of, as far as its manifests are present.
@@ -33,7 +35,7 @@ impl Contents {
                 contents.missing = Some(digest);
                 continue;
             };
-            let manifest = Manifest::parse(&bytes)?;
+            let manifest = parse_manifest(&bytes)?;
             for descriptor in manifest.blobs().chain(&manifest.manifests) {
                 contents.add(blobs, descriptor)?;
             }

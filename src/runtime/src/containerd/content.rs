@@ -11,6 +11,7 @@ use containerd_client::services::v1::{
     Info, InfoRequest, ReadContentRequest, UpdateRequest, WriteAction, WriteContentRequest,
 };
 use fizz_io::lock;
+use fizz_model::registry::manifest::tolerant::DOCUMENT_BYTES_MAX;
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream, Fuse},
@@ -21,7 +22,6 @@ use super::{
     connect::{Connection, LAYER_TIMEOUT},
     errors::CallError,
     ids::random_id,
-    oci::DOCUMENT_BYTES_MAX,
 };
 
 /// Reads a blob of at most [`DOCUMENT_BYTES_MAX`] bytes.

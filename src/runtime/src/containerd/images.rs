@@ -11,7 +11,11 @@ use containerd_client::{
 };
 use fizz_model::{
     ImageId, Millis, WallTime,
-    registry::{Reference, oci::Platform},
+    registry::{
+        Reference,
+        manifest::tolerant::{BlobDescriptor, ImageDocument},
+        oci::Platform,
+    },
     spec::{HealthSpec, HealthTest},
 };
 use prost_types::FieldMask;
@@ -21,7 +25,7 @@ use super::{
     content,
     errors::{CallError, error_context},
     metadata,
-    oci::{self, BlobDescriptor, Healthcheck, ImageConfig, ImageDocument},
+    oci::{self, Healthcheck, ImageConfig},
 };
 use crate::{ImageInfo, RuntimeError};
 

@@ -31,7 +31,6 @@ mod oci;
 mod pull;
 mod reap;
 mod metadata;
-pub(crate) mod registry;
 mod rootfs;
 mod sessions;
 mod spec;

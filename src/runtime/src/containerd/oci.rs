@@ -1,41 +1,11 @@
-//! The documents that describe an image: index, manifest and configuration.
-//!
-//! OCI image specification 1.1, and Docker's image manifest version 2, which differs in media types only.
+//! What containerd needs of an image (OCI image specification 1.1): its configuration, the manifest for a platform, and the
+//! ids of its layers.
 
 use std::collections::BTreeMap;
 
 use containerd_client::types::Descriptor;
-use fizz_model::registry::{Digest, oci::Platform};
+use fizz_model::registry::{Digest, manifest::tolerant::BlobDescriptor, oci::Platform};
 use serde::Deserialize;
-
-/// The longest document that is read, in bytes.
-pub(super) const DOCUMENT_BYTES_MAX: usize = 8 << 20;
-
-/// An index, which has a manifest for each platform, or a manifest.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct ImageDocument {
-    /// The document's media type.
-    pub(super) media_type: Option<String>,
-    /// The manifests of an index.
-    pub(super) manifests: Option<Vec<BlobDescriptor>>,
-    /// The configuration of a manifest's image.
-    pub(super) config: Option<BlobDescriptor>,
-    /// The layers of a manifest's image, the lowest first.
-    pub(super) layers: Vec<BlobDescriptor>,
-}
-
-/// A blob's digest, type and size.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct BlobDescriptor {
-    pub(super) media_type: String,
-    pub(super) digest: String,
-    pub(super) size: i64,
-    pub(super) platform: Option<Platform>,
-    /// Further URLs of the blob. Layers that may not be distributed are available only there.
-    pub(super) urls: Vec<String>,
-}
 
 /// An image's configuration.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -87,15 +57,13 @@ pub(super) fn current_platform() -> Platform {
     Platform::parse(&format!("linux/{}", std::env::consts::ARCH))
 }
 
-impl BlobDescriptor {
-    /// Converts the descriptor into containerd's format.
-    pub(super) fn descriptor(&self) -> Descriptor {
-        Descriptor {
-            media_type: self.media_type.clone(),
-            digest: self.digest.clone(),
-            size: self.size,
-            ..Descriptor::default()
-        }
+/// Converts a descriptor into containerd's format.
+pub(super) fn containerd_descriptor(blob: &BlobDescriptor) -> Descriptor {
+    Descriptor {
+        media_type: blob.media_type.clone(),
+        digest: blob.digest.clone(),
+        size: blob.size,
+        ..Descriptor::default()
     }
 }
 

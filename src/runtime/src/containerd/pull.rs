@@ -15,6 +15,7 @@ use fizz_model::{
     ImageId,
     registry::{
         Reference,
+        manifest::tolerant::{BlobDescriptor, ImageDocument},
         oci::{OCI_INDEX, OCI_MANIFEST, Platform},
     },
 };
@@ -25,12 +26,14 @@ use super::{
     connect::Connection,
     content,
     errors::{CallError, error_context},
-    images,
-    oci::{self, BlobDescriptor, ImageDocument},
-    registry::{Manifest, RegistryClient, RegistryError},
+    images, oci,
     unpack::{self, Lease},
 };
-use crate::{Credentials, Progress, RuntimeError, progress::Reporter};
+use crate::{
+    Credentials, Progress, RuntimeError,
+    progress::Reporter,
+    registry_client::{RawDocument, RegistryClient, RegistryError},
+};
 
 /// The maximum number of concurrent downloads.
 const CONCURRENT_DOWNLOADS_MAX: usize = 3;
@@ -134,7 +137,7 @@ impl Pull<'_> {
     async fn download_manifest(
         &self,
         requested: &Platform,
-    ) -> Result<(Vec<Manifest>, Manifest, ImageDocument), RuntimeError> {
+    ) -> Result<(Vec<RawDocument>, RawDocument, ImageDocument), RuntimeError> {
         let mut indexes = Vec::new();
         let mut version = self.reference.version().to_owned();
         // This is queried even if the reference has a digest, because the registry decides who may pull the image.
@@ -176,14 +179,14 @@ impl Pull<'_> {
         &self,
         version: &str,
         digest: Option<&str>,
-    ) -> Result<Manifest, RuntimeError> {
+    ) -> Result<RawDocument, RuntimeError> {
         if let Some(digest) = digest {
             let exists = content::exists(self.connection, digest).await;
             if exists.map_err(|error| self.call_error(error))? {
                 let bytes = content::read(self.connection, digest).await;
                 let bytes = bytes.map_err(|error| self.call_error(error))?.into();
                 let digest = digest.to_owned();
-                return Ok(Manifest { media_type: String::new(), digest, bytes });
+                return Ok(RawDocument { media_type: String::new(), digest, bytes });
             }
         }
         self.registry.manifest(version).await.map_err(|error| self.registry_error(error))
@@ -254,7 +257,7 @@ impl Pull<'_> {
     /// Writes a manifest or an index to the store, with labels for the blobs that it refers to.
     async fn store_document(
         &self,
-        manifest: &Manifest,
+        manifest: &RawDocument,
         labels: BTreeMap<String, String>,
     ) -> Result<(), RuntimeError> {
         let bytes: Bytes = manifest.bytes.clone();

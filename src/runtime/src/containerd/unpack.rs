@@ -136,7 +136,7 @@ async fn unpack_layer(
         labels: Default::default(),
     };
     let mounts = connection.call_with_timeout(prepare, QUERY_TIMEOUT, id).await?.mounts;
-    let diff = Some(image.layers[index].descriptor());
+    let diff = Some(oci::containerd_descriptor(&image.layers[index]));
     let apply = ApplyRequest { diff, mounts, ..Default::default() };
     let applied = connection.call_with_timeout(apply, LAYER_TIMEOUT, id).await?;
     let expected = &image.config.rootfs.diff_ids[index];

@@ -13,7 +13,7 @@ use super::{RegistryClient, error::RegistryError, retry::Retries};
 
 impl RegistryClient {
     /// Downloads a layer or a configuration.
-    pub(in super::super) async fn blob(
+    pub(crate) async fn blob(
         self: &Arc<Self>,
         digest: &str,
         size_bytes: u64,

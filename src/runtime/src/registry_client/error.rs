@@ -8,7 +8,7 @@ use crate::RuntimeError;
 
 /// The error of a request to a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::containerd) enum RegistryError {
+pub(crate) enum RegistryError {
     /// The registry refused the credentials, or asks for some.
     Unauthorized(String),
     /// The requested object does not exist in the registry.
@@ -25,11 +25,7 @@ pub(in crate::containerd) enum RegistryError {
 
 impl RegistryError {
     /// Converts the error into the one that the caller sees.
-    pub(in crate::containerd) fn into_runtime_error(
-        self,
-        reference: &Reference,
-        image: &str,
-    ) -> RuntimeError {
+    pub(crate) fn into_runtime_error(self, reference: &Reference, image: &str) -> RuntimeError {
         match self {
             Self::Unauthorized(why) => RuntimeError::Unauthorized {
                 registry: reference.registry.clone(),

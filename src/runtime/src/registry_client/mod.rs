@@ -1,8 +1,8 @@
 //! A client for image registries: the part of the OCI distribution specification 1.1 that is needed to pull images, and
 //! to find newer ones.
 //!
-//! containerd 1.6 cannot pull images itself. TLS is required except for registries on this machine, as by Docker.
-//! Requests are repeated after temporary errors.
+//! It looks up tags and digests for every engine, and downloads images for containerd, which cannot pull them itself in
+//! version 1.6. TLS is required except for registries on this machine, as by Docker. Requests are repeated after temporary errors.
 
 mod challenge;
 mod download;
@@ -26,6 +26,7 @@ use bytes::Bytes;
 use fizz_model::{
     registry::{
         Digest, Reference, is_loopback,
+        manifest::tolerant::DOCUMENT_BYTES_MAX,
         oci::{INDEX_TYPES, MANIFEST_TYPES},
     },
     url::percent_encode_path,
@@ -45,7 +46,6 @@ use self::{
     http_client::{HttpClient, HttpRequest, HttpResponse},
     retry::{INITIAL_DELAY, Retries, retry_after},
 };
-use super::oci::DOCUMENT_BYTES_MAX;
 use crate::Credentials;
 pub(super) use error::RegistryError;
 pub use lookup::{LookupError, newest_image};
@@ -58,7 +58,7 @@ const DIGEST_HEADER: &str = "docker-content-digest";
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// A manifest or an index, as the registry sent it.
-pub(super) struct Manifest {
+pub(super) struct RawDocument {
     pub(super) media_type: String,
     pub(super) digest: String,
     pub(super) bytes: Bytes,
@@ -109,7 +109,7 @@ impl RegistryClient {
     }
 
     /// Downloads a manifest or an index, by tag or digest.
-    pub(super) async fn manifest(&self, version: &str) -> Result<Manifest, RegistryError> {
+    pub(super) async fn manifest(&self, version: &str) -> Result<RawDocument, RegistryError> {
         let mut retries = self.retries();
         loop {
             match self.request_manifest(version).await {
@@ -119,7 +119,7 @@ impl RegistryClient {
         }
     }
 
-    async fn request_manifest(&self, version: &str) -> Result<Manifest, RegistryError> {
+    async fn request_manifest(&self, version: &str) -> Result<RawDocument, RegistryError> {
         let path = format!("manifests/{version}");
         let accept = manifest_types();
         let response =
@@ -133,7 +133,7 @@ impl RegistryClient {
         if version.starts_with("sha256:") && version != digest {
             return Err(RegistryError::Failed(format!("received {digest} for {version}")));
         }
-        Ok(Manifest { media_type, digest, bytes })
+        Ok(RawDocument { media_type, digest, bytes })
     }
 
     /// Requests a blob from an offset on. Returns the response and the offset at which it begins, which is 0 if the

@@ -9,14 +9,15 @@ use std::{
 };
 
 use fizz_io::lock;
-use fizz_model::registry::{Reference, oci::Platform};
+use fizz_model::registry::{
+    Reference,
+    manifest::tolerant::{BlobDescriptor, DOCUMENT_BYTES_MAX, ImageDocument},
+    oci::Platform,
+};
 use hyper::{Method, StatusCode};
 
 use super::{LookupError, RegistryClient, RegistryError, check_status, manifest_types};
-use crate::{
-    Credentials,
-    containerd::oci::{BlobDescriptor, DOCUMENT_BYTES_MAX, ImageDocument},
-};
+use crate::Credentials;
 
 const CACHED_DIGESTS_MAX: usize = 512;
 
