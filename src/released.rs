@@ -15,26 +15,28 @@ pub mod access {
 
 pub mod alerts {
     pub use fizz_alerts::{
-        Assessment, Condition, Deadlines, Destination, EVERYTHING, Email, Evidence, LocalFacts,
-        MailRoute, Message, Outbox, PROXY_LISTENER, PortState, Rejection, Report, Run, Server,
-        Tracker, Transition, Undelivered, assess, conditions, covers, missing_port, notices,
-        servers, sort_by_urgency,
+        Assessment, Condition, Deadlines, Destination, EVERYTHING, Email, LocalFacts, MailRoute,
+        Message, Outbox, PROXY_LISTENER, PortState, Rejection, Report, Run, Server, Tracker,
+        Transition, Undelivered, covers, missing_port, servers, sort_by_urgency,
     };
     #[doc(hidden)]
     pub use fizz_alerts::{MailSecurity, RequestCounts, TakenPort};
+    pub use fizz_compat::alerts::{Evidence, assess, conditions, notices};
 }
 
 pub mod api {
     pub use fizz_api::{
         Acme, Alerts, BackupAction, BackupJob, BackupOptions, BackupReply, BinaryInfo, COPIES_PATH,
-        Clock, Cluster, DaemonHandle, Deployer, DiskSpace, Doctor, EventLog, Federation, Host,
-        HostStatus, Http, Ingress, Limits, LockStatus, MemberStream, MeshPeer, Metrics, NewToken,
-        PendingRequest, PullTimes, RemoteClient, Sealer, Stream, TakenPortsAndNames, TokenStatus,
-        certificates, document, get_from_member, post_bytes_to_member, request_member, serve,
-        serve_metrics, serve_refusal,
+        Clock, Cluster, DiskSpace, Doctor, EventLog, Federation, Host, HostStatus, Http, Ingress,
+        Limits, LockStatus, MemberStream, MeshPeer, Metrics, NewToken, PullTimes, RemoteClient,
+        Sealer, Stream, TakenPortsAndNames, TokenStatus, document, get_from_member,
+        post_bytes_to_member, request_member, serve_refusal,
     };
     #[doc(hidden)]
     pub use fizz_api::{AddressUse, Delivery};
+    pub use fizz_compat::api::{
+        DaemonHandle, Deployer, PendingRequest, certificates, serve, serve_metrics,
+    };
 
     pub use crate::client::wire;
 
@@ -42,10 +44,11 @@ pub mod api {
         #[doc(hidden)]
         pub use fizz_api::backend::AddressUse;
         pub use fizz_api::backend::{
-            Acme, Alerts, BinaryInfo, Clock, Cluster, DaemonHandle, DiskSpace, Doctor, Federation,
-            Host, HostStatus, Http, Ingress, LockStatus, MemberStream, MeshPeer, NewToken,
-            PendingRequest, PullTimes, Sealer, Stream, TakenPortsAndNames, TokenStatus,
+            Acme, Alerts, BinaryInfo, Clock, Cluster, DiskSpace, Doctor, Federation, Host,
+            HostStatus, Http, Ingress, LockStatus, MemberStream, MeshPeer, NewToken, PullTimes,
+            Sealer, Stream, TakenPortsAndNames, TokenStatus,
         };
+        pub use fizz_compat::api::{DaemonHandle, PendingRequest};
     }
 
     pub mod events {
@@ -71,10 +74,11 @@ pub mod certificates {
 }
 
 pub mod daemon {
-    pub use fizz_daemon::{DaemonError, reset, run};
+    pub use fizz_compat::daemon::{reset, run};
+    pub use fizz_daemon::DaemonError;
 
     pub mod args {
-        pub use fizz_daemon::args::DaemonArgs;
+        pub use fizz_compat::daemon::args::DaemonArgs;
     }
 
     pub mod clock {
@@ -82,16 +86,19 @@ pub mod daemon {
     }
 
     pub mod config {
+        pub use fizz_compat::daemon::config::{
+            ApiSettings, ClusterSettings, Config, DeviceSettings, HttpSettings, ImageSettings,
+            LoggingSettings, MetricsSettings, NetworkSettings, NodeSettings, RuntimeSettings,
+            UpgradeSettings,
+        };
         pub use fizz_daemon::config::{
-            ApiSettings, ClusterSettings, Config, ConfigError, DEFAULT_PATH, DeviceSettings,
-            DnsOrder, HttpSettings, ImageSettings, IngressDriver, LogFormat, LogLevel,
-            LoggingSettings, MetricsSettings, NetworkDriver, NetworkSettings, NodeSettings,
-            RuntimeKind, RuntimeSettings, TlsFiles, UpgradeSettings,
+            ConfigError, DEFAULT_PATH, DnsOrder, IngressDriver, LogFormat, LogLevel, NetworkDriver,
+            RuntimeKind, TlsFiles,
         };
     }
 
     pub mod doctor {
-        pub use fizz_daemon::doctor::{Doctor, examine_without_daemon};
+        pub use fizz_compat::daemon::doctor::{Doctor, examine_without_daemon};
     }
 
     pub mod host_info {
@@ -164,12 +171,12 @@ pub mod federation {
 pub mod gossip {
     pub use fizz_cluster::gossip::{
         AckPayload, AuthorizedSender, BroadcastPayload, BroadcastRange as RelayRange, BucketDigest,
-        BucketVersions, Clock, ClusterHash, ClusterSecret, Epoch, FAN_OUT, Fetched, Gossip, Input,
-        JoinRequest, JoinResponse, Key, Keyring, Output, PACKET_BYTES_MAX, Packet, PacketError,
-        PacketOpener, PacketSealer, REDUNDANCY, RejectReason, Role, SEAL_BYTES, SyncRequest,
-        SyncResponse, SyncStep, TOKEN_FIELDS_BYTES, Token, TokenFields, Welcome,
-        broadcast_targets as relay_targets, fragment, psk_for,
+        BucketVersions, Clock, ClusterHash, ClusterSecret, Epoch, FAN_OUT, Fetched, JoinRequest,
+        JoinResponse, Key, Keyring, Output, PACKET_BYTES_MAX, Packet, PacketError, PacketOpener,
+        PacketSealer, REDUNDANCY, RejectReason, Role, SEAL_BYTES, SyncRequest, TOKEN_FIELDS_BYTES,
+        Token, TokenFields, Welcome, broadcast_targets as relay_targets, fragment, psk_for,
     };
+    pub use fizz_compat::gossip::{Gossip, Input, SyncResponse, SyncStep};
 }
 
 pub mod health {
@@ -249,24 +256,25 @@ pub mod network {
 }
 
 pub mod node {
+    pub use fizz_compat::node::{Effect, Event, Node, RecordRequest, Request, Response};
     pub use fizz_compat::stored_texts::{NO_RUNTIME, OUT_OF_MEMORY, ROLLOUT_ABORTED};
+    pub use fizz_node::BaseView as NodeView;
     pub use fizz_node::{
         Activity, AdmitNodeRequest, AnonymousMounts, ApiEvent, BackupSource, CERTIFICATES,
         CLUSTER_IMAGES, CertificateRequest, CertificateSource, ChannelAction, ChannelRequest,
         CheckResult, ClusterConfig, ClusterView, ConfiguredBackup, DataChange, DataEffect,
         DataLocation, DataReport, DataSurvey, DeployRequest, DeploymentPlan, DownRequest,
-        EXTERNAL_SECRETS, Effect, Event, EventSubject, Failure, FederationRequest,
-        FederationSnapshot, Fetch, FieldError, GatewayStatus, GroupStatus, GroupWait, HTTP_ROUTES,
-        HealthCheckResult, HttpsHost, IngressHealth, Issuer, KeptSnapshot, KeyRotation,
-        LastContact, Launch, LinkState, LockRequest, MemberStatus, MeshConfig,
-        MigrateToOverlayRequest, NOTIFICATIONS, Node, NodeBoundService, NodeInventory, NodeView,
-        Now, ORDER_TIME_MAX, Observation, OrderError, ParsedCompose, PlacementExplanation,
-        Placements, PlannedAction, PlannedService, ROUTE_FILTERS, RecordRequest, Refusal,
-        RemovedImages, ReplaceReason, Request, RequestId, Response, RollbackRequest, RolledBack,
-        RolloutVerb, RotateSecretRequest, RunRequest, RuntimeStatus, ServiceVerb, SetSecretsKey,
-        SharedFate, Traffic, Underlay, UpgradeBlocker, UpgradeReadiness, UpgradeRequest,
-        UpgradeStart, UpgradeStep, UpgradeVerb, VolumeAction, VolumeRequest, VolumeTask,
-        check_new_neighbour, copied_data_name, copies_name, deployments_for_rotation,
+        EXTERNAL_SECRETS, EventSubject, Failure, FederationRequest, FederationSnapshot, Fetch,
+        FieldError, GatewayStatus, GroupStatus, GroupWait, HTTP_ROUTES, HealthCheckResult,
+        HttpsHost, IngressHealth, Issuer, KeptSnapshot, KeyRotation, LastContact, Launch,
+        LinkState, LockRequest, MemberStatus, MeshConfig, MigrateToOverlayRequest, NOTIFICATIONS,
+        NodeBoundService, NodeInventory, Now, ORDER_TIME_MAX, Observation, OrderError,
+        ParsedCompose, PlacementExplanation, Placements, PlannedAction, PlannedService,
+        ROUTE_FILTERS, Refusal, RemovedImages, ReplaceReason, RequestId, RollbackRequest,
+        RolledBack, RolloutVerb, RotateSecretRequest, RunRequest, RuntimeStatus, ServiceVerb,
+        SetSecretsKey, SharedFate, Traffic, Underlay, UpgradeBlocker, UpgradeReadiness,
+        UpgradeRequest, UpgradeStart, UpgradeStep, UpgradeVerb, VolumeAction, VolumeRequest,
+        VolumeTask, check_new_neighbour, copied_data_name, copies_name, deployments_for_rotation,
         describe_data, describe_loss, describe_outdated_copy, explain_loss, external_secrets,
         images_to_replicate, is_cluster_key_replicated, last_version_with_data, leftover_data_name,
         pin_secret_versions, planned_upgrade, retained_images, retained_templates, rollback_target,
@@ -393,24 +401,27 @@ pub mod secrets {
 }
 
 pub mod state {
+    pub use fizz_cluster::state::released::{
+        Change, ChangedRecord, Collection, RecordKey, Write, decode_write, decode_writes,
+        encode_write, encode_write_in,
+    };
     pub use fizz_cluster::state::{
         Admission, AlertNews, AppliedStarts, ApplyOutcome, Availability, BUCKETS, BackupRepository,
         BackupStatus, BucketSet, CLOUD_DOTS_MAX, CONSOLE_SERVICE, CertificateId, CertificateInfo,
-        CertificateKind, CertificateRecord, Change, ChangedRecord, ChannelFailure, ChannelRecord,
-        ClusterState, CodecError, Collection, ConsoleRecord, ContainerRecord, CopyProgress,
-        DATA_RECORDS, DataCondition, DataFinding, DataIdentity, DataKey, DataKind, DataLoss,
-        DataRecord, DeliveryKey, DeliveryRecord, DeploymentRecord, DesiredState, Digest, Dot,
-        DottedMap, EncodingVersion, FEDERATION, Feature, GATEWAYS, GatewayRecord, GrantRecord,
-        HybridClock, INVENTORY_BYTES_MAX, ImportEndpoint, Inventory, InvitationRecord,
-        IpAllocation, LinkSide, LoginRecord, LwwMap, MeshRecord, MountedSecret, MovePhase,
-        NeighbourRecord, NodeRecord, NodeSettings, NodeUpgrade, NodesTooOld, OneOff, OrSet,
-        OrderAttempt, OrderError, OrderFailure, OrderProblem, Pairing, PairingKey, PairingRecord,
-        RecordKey, Removal, RevisionKey, RevisionRecord, Rollout, Row, SealedSecret, SecretPath,
-        ServiceRecord, Sibling, SilenceRecord, Stage, Stamp, StandbyCopy, StandbyRecord,
-        StateUpdate, Template, Term, UnreadableWrites, UpgradeRecord, UpgradeStage,
-        VECTOR_BYTES_MAX, VersionVector, VolumeMove, VolumeRecord, WRITE_BYTES_MAX, Write,
-        WriterId, bucket_of, decode_dot, decode_inventory, decode_row, decode_vector, decode_write,
-        decode_writes, encode_inventory, encode_rows, encode_vector, encode_write, encode_write_in,
+        CertificateKind, CertificateRecord, ChannelFailure, ChannelRecord, ClusterState,
+        CodecError, ConsoleRecord, ContainerRecord, CopyProgress, DATA_RECORDS, DataCondition,
+        DataFinding, DataIdentity, DataKey, DataKind, DataLoss, DataRecord, DeliveryKey,
+        DeliveryRecord, DeploymentRecord, DesiredState, Digest, Dot, DottedMap, EncodingVersion,
+        FEDERATION, Feature, GATEWAYS, GatewayRecord, GrantRecord, HybridClock,
+        INVENTORY_BYTES_MAX, ImportEndpoint, Inventory, InvitationRecord, IpAllocation, LinkSide,
+        LoginRecord, LwwMap, MeshRecord, MountedSecret, MovePhase, NeighbourRecord, NodeRecord,
+        NodeSettings, NodeUpgrade, NodesTooOld, OneOff, OrSet, OrderAttempt, OrderError,
+        OrderFailure, OrderProblem, Pairing, PairingKey, PairingRecord, Removal, RevisionKey,
+        RevisionRecord, Rollout, Row, SealedSecret, SecretPath, ServiceRecord, Sibling,
+        SilenceRecord, Stage, Stamp, StandbyCopy, StandbyRecord, StateUpdate, Template, Term,
+        UnreadableWrites, UpgradeRecord, UpgradeStage, VECTOR_BYTES_MAX, VersionVector, VolumeMove,
+        VolumeRecord, WRITE_BYTES_MAX, WriterId, bucket_of, decode_dot, decode_inventory,
+        decode_row, decode_vector, encode_inventory, encode_rows, encode_vector,
     };
     #[doc(hidden)]
     pub use fizz_cluster::state::{

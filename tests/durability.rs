@@ -96,7 +96,7 @@ fn write_forever(directory: &Path) -> ! {
             let sealed =
                 SealedSecret { ciphertext: number.to_be_bytes().to_vec(), fingerprint: [0; 16] };
             let change = Change::Secret(secret_path(number % KEYS), Some(Arc::new(sealed)));
-            updates.push(state.write(change, WallTime(number)));
+            updates.push(state.write_change(change, WallTime(number)));
         }
         store.commit(&updates).unwrap();
         writeln!(stdout, "{number}").unwrap();

@@ -28,7 +28,7 @@ async fn placeholders_are_turned_on_once_all_nodes_know_them() {
         let deployer = Deployer::new(harness.backend.clone());
         let plan = deployer.deploy(Deploy { model, ..Deploy::default() }, true).await.unwrap().plan;
         let has_warning = format!("{:?}", plan.warnings).contains("the text of their placeholders");
-        let view = harness.backend.view.borrow().clone();
+        let view = harness.backend.views.latest();
         let spec = view.projects.values().flat_map(|it| it.services.values()).next().unwrap();
         assert_eq!((spec.x_fizz.placeholders, has_warning), (is_enabled, !is_enabled));
     }

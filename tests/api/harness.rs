@@ -14,7 +14,8 @@ use std::{
 
 use bytes::Bytes;
 use fizz_api::{
-    DaemonHandle, EventLog, Limits, Metrics, PendingRequest, RemoteClient, serve, wire,
+    DaemonHandle, EventLog, Limits, Listeners, Metrics, PendingRequest, RemoteClient, ViewSource,
+    serve, wire,
 };
 use fizz_cluster::{
     access::Authority,
@@ -101,7 +102,7 @@ impl Harness {
             requests,
             backup_jobs: mpsc::channel(1).0,
             alerts: Arc::new(Problems(view.clone())),
-            view,
+            views: ViewSource::new(view),
             events: Arc::clone(&log),
             history: history(&directory),
             // There is no container runtime: `tests/e2e` tests what needs one.
@@ -139,7 +140,8 @@ impl Harness {
         let (_, members) = mpsc::channel(1);
         let (clients, accepted) = mpsc::channel(1);
         let (listener, shutdown) = (Arc::new(listener), async { drop(stopped.await) });
-        server.spawn(serve(listener, members, accepted, backend.clone(), limits, shutdown));
+        let listeners = Listeners { socket: listener, members, clients: accepted };
+        server.spawn(serve(listeners, backend.clone(), None, limits, shutdown));
         let client = Client::new(directory.join("socket"));
         let stop = Some(stop);
         Self { backend, log, metrics, node_events, client, clients, directory, stop, server, node }

@@ -53,9 +53,9 @@ async fn a_plan_changes_nothing_and_is_refused_as_its_request_is() {
         (delete, "deployments/shop?services=none", Value::Null, ""),
         (delete, "deployments/blog", Value::Null, r#""action":"remove""#),
     ] {
-        let before = Arc::clone(&harness.backend.view.borrow().state);
+        let before = Arc::clone(&harness.backend.views.latest().state);
         let plan = send(&harness, method, &format!("/v1/plans/{path}"), &body).await;
-        assert!(harness.backend.view.borrow().state == before, "{path} {body}");
+        assert!(harness.backend.views.latest().state == before, "{path} {body}");
         let done = send(&harness, method, &format!("/v1/{path}"), &body).await;
         let plan = (plan.status, plan.json());
         if expected.is_empty() {

@@ -37,12 +37,12 @@ impl Shop {
     async fn deploy(services: Value) -> Self {
         let harness = Harness::new();
         harness.deploy("shop", services).await;
-        let view = NodeView::clone(&harness.backend.view.borrow());
+        let view = NodeView::clone(&harness.backend.views.latest());
         Self { view, evidence: <_>::default(), deadlines: <_>::default(), now: WallTime(1_005_000) }
     }
 
     fn write(&mut self, change: Change) {
-        drop(Arc::make_mut(&mut self.view.state).write(change, self.now));
+        drop(Arc::make_mut(&mut self.view.state).write_change(change, self.now));
     }
 
     fn container(&self, service: &str) -> ContainerRecord {
@@ -120,7 +120,7 @@ async fn a_stopped_service_is_named_and_not_ready_and_a_route_misses_its_login()
 
     let stop = json!({"action": "stop", "services": ["login"]});
     assert_eq!(harness.post("/v1/deployments/shop/actions", stop).await.status, 202);
-    let mut views = harness.backend.view.clone();
+    let mut views = harness.backend.views.subscribe();
     views.wait_for(|view| view.state.containers().any(|it| it.state.has_ended())).await.unwrap();
     let status = harness.get("/v1/status").await.json();
     assert_eq!(json!([status["headline"], status["services_ready"]]), json!(["1 problem", 0]));
@@ -154,7 +154,8 @@ async fn a_killed_container_is_no_problem_and_hides_none() {
     let mut shop = Shop::deploy(json!({"web": {"image": "web"}})).await;
     shop.change("web", |it| (it.state, it.stopped_on_request) = (ContainerState::Stopped, true));
     shop.view.ready.remove_mut(&key("web"));
-    shop.view.stuck.insert(key("web"), shop.container("web").describe_end().into());
+    let reason = shop.container("web").describe_end();
+    shop.view.stuck.insert(key("web"), reason.into());
     shop.expect(0, "shop/web", SubjectState::Stopped, &["it was killed"]);
     shop.view.stuck.insert(key("web"), "web-2 can't be placed".into());
     shop.expect(0, "shop/web", SubjectState::Problem, &["web-2 can't be placed"]);
@@ -316,7 +317,7 @@ async fn the_status_has_the_reason_that_the_node_gives_for_a_wait() {
 
     shop.write(Change::Container(id, None));
     let reason = "db-1 waits for shop_data to be reverted";
-    shop.evidence.record_missing_replicas([(key("db"), reason.into())].into());
+    shop.view.missing_replicas.insert(key("db"), reason.into());
     shop.expect(0, "shop/db", SubjectState::Changing, &[reason]);
     shop.expect(10, "shop/db", SubjectState::Problem, &["it has no containers", reason]);
 }

@@ -165,8 +165,8 @@ fn measure_updates(count: usize, seeds: u64, loss_permille: u64, length: usize) 
 fn copy_bytes(name: &str, sealed: SealedSecret) -> u64 {
     let mut state = ClusterState::new(writer_id(0));
     let change = Change::Secret(SecretPath::Registry(name.to_owned()), Some(Arc::new(sealed)));
-    let step = state.write(change, fizz_model::WallTime(1_790_000_000_000));
-    let write = encode_write(&step.writes()[0]).unwrap();
+    let step = state.write_change(change, fizz_model::WallTime(1_790_000_000_000));
+    let write = encode_write(&step.new_writes()[0]).unwrap();
     let length = write.len() as u64;
     let payload = BroadcastPayload { writes: vec![write], ..BroadcastPayload::default() };
     let packet = Packet::Broadcast(BroadcastRange::empty(), payload).encode();
@@ -217,7 +217,8 @@ fn add_keys(state: &mut ClusterState, keys: std::ops::Range<usize>) -> Vec<Write
         let path = SecretPath::Registry(format!("registry-{key:05}.example.com"));
         let sealed = Some(Arc::new(sealed_secret(&mut random, 64)));
         let wall = fizz_model::WallTime(1_790_000_000_000 + key as u64);
-        writes.extend_from_slice(state.write(Change::Secret(path, sealed), wall).writes());
+        writes
+            .extend_from_slice(state.write_change(Change::Secret(path, sealed), wall).new_writes());
     }
     writes
 }

@@ -185,7 +185,7 @@ impl StateWriter {
             }
         }
         let updates: Vec<StateUpdate> =
-            changes.into_iter().map(|change| state.write(change, WALL)).collect();
+            changes.into_iter().map(|change| state.write_change(change, WALL)).collect();
         self.store.commit(&updates).unwrap();
     }
 }

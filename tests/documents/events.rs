@@ -49,8 +49,8 @@ fn the_code_sends_every_documented_event_and_no_other() {
     for kind in &kinds {
         let words = kind.split(['.', '_']);
         let variant: String = words.map(|word| word[..1].to_uppercase() + &word[1..]).collect();
-        let is_sent = [&node, &others].iter().any(|code| code.contains(&format!("\"{kind}\"")))
-            || others.contains(&format!("EventKind::{variant}"));
+        let names = [format!("\"{kind}\""), format!("EventKind::{variant}")];
+        let is_sent = names.iter().any(|name| node.contains(name) || others.contains(name));
         assert!(is_sent, "the code does not send `{kind}`");
     }
     let is_kind = |text: &str| {

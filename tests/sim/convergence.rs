@@ -161,7 +161,7 @@ impl Simulation {
                 )
             });
             self.log_message(|| format!("    {nodes:#?}"));
-            if let Some(cluster) = view.cluster {
+            if let Some(cluster) = &view.cluster {
                 let members = cluster.members.iter();
                 let members: Vec<_> =
                     members.map(|(id, member)| (name(id), member.state)).collect();
@@ -179,7 +179,7 @@ impl Simulation {
                 self.log_message(|| format!("    {path:?} has {wrapping:?}, by {dot:?}"));
             }
             let empty = VersionVector::default();
-            let removals = view.state.delta_since(&empty).filter(|write| !key_of(&write.change).1);
+            let removals = view.state.writes_since(&empty).filter(|write| !key_of(&write.change).1);
             let removals: Vec<_> = removals.map(|removal| (removal.dot, removal.past)).collect();
             self.log_message(|| format!("    removals {removals:?}"));
         }
@@ -326,7 +326,7 @@ impl Simulation {
             }
             let empty = VersionVector::default();
             let remaining_changes =
-                || state.delta_since(&empty).map(|write| (key_of(&write.change), write.past));
+                || state.writes_since(&empty).map(|write| (key_of(&write.change), write.past));
             // A removal that is concurrent with a value stays until the next write. A removal also stays for ever if it
             // follows a write of a removed node whose earlier writes are missing.
             let may_stay = remaining_changes()

@@ -233,7 +233,7 @@ impl Simulation {
         let Some(run) = machine.run.as_ref().filter(|run| run.commits.is_idle()) else { return };
         let noticed = places.writers.values().filter(|(_, since)| since + NOTICE_TIME <= now);
         disks.used.extend(noticed.flat_map(|(names, _)| names).cloned());
-        let (run_id, listed) = (run.id, run.node.view().volume_tasks);
+        let (run_id, listed) = (run.id, run.node.view().base.volume_tasks);
         places.tasks.retain(|task, _| listed.contains(task));
         if places.next_report <= now {
             places.next_report = now + SECOND;

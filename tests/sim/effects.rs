@@ -39,7 +39,7 @@ impl Simulation {
             has_sent |= matches!(effect, Effect::Send { .. });
             if let Effect::Persist(steps) = effect {
                 run.commits.persist(&steps);
-                writes.extend(steps.iter().flat_map(|step| step.writes().iter().cloned()));
+                writes.extend(steps.iter().flat_map(|step| step.new_writes().iter().cloned()));
                 deferred.push(DeferredOutput::View(run.node.state().clone()));
             } else if matches!(effect, Effect::Send { once_durable: false, .. }) {
                 immediate_sends.push(effect);

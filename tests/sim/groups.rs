@@ -258,7 +258,7 @@ impl Simulation {
         let working: Vec<_> =
             working.iter().map(|(index, it)| (index, &it.name, &it.image)).collect();
         let view = self.machines.iter().find_map(|it| Some(it.run.as_ref()?.node.view()));
-        let status = view.map(|view| (view.groups, view.stuck));
+        let status = view.map(|view| (view.base.groups, view.base.stuck));
         self.fail(format!("instead of {image} these work: {working:?} {status:?}"));
     }
 }

@@ -134,7 +134,8 @@ impl Commits {
     pub(crate) fn persist(&mut self, updates: &[StateUpdate]) {
         self.submitted += 1;
         let rows = updates.iter().flat_map(|update| state::encode_rows(update).unwrap()).collect();
-        let writes = updates.iter().flat_map(|update| update.writes().iter().cloned()).collect();
+        let writes =
+            updates.iter().flat_map(|update| update.new_writes().iter().cloned()).collect();
         self.groups.push(CommitGroup { rows, writes });
     }
 

@@ -181,7 +181,7 @@ impl Simulation {
         if self.failure.is_some() {
             return;
         }
-        let state = self.view_of(0).state;
+        let state = self.view_of(0).base.state;
         for lost in std::mem::take(&mut self.volumes().ledger.losses) {
             let is_reported = state.notices().iter().any(|(_, notice)| {
                 let NoticeKind::WritesLost { copy, kept } = &notice.kind else { return false };
@@ -230,7 +230,8 @@ impl Simulation {
             }
             if deadline < self.queue.now {
                 let runs = self.machines.iter().filter_map(|machine| machine.run.as_ref());
-                let views = runs.map(|run| run.node.view()).map(|it| (it.volume_tasks, it.stuck));
+                let views =
+                    runs.map(|run| run.node.view()).map(|it| (it.base.volume_tasks, it.base.stuck));
                 let views: Vec<_> = views.collect();
                 self.fail(format!("after a minute, it is not true that {state}: {views:?}"));
             }

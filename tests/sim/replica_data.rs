@@ -351,8 +351,10 @@ impl Simulation {
                 return;
             }
         }
-        let stuck =
-            self.machines.iter().find_map(|machine| Some(machine.run.as_ref()?.node.view().stuck));
+        let stuck = self
+            .machines
+            .iter()
+            .find_map(|machine| Some(machine.run.as_ref()?.node.view().base.stuck));
         self.fail(format!("of {} replicas these run: {running:?} {stuck:?}", file.replicas));
     }
 }

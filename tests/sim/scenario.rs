@@ -349,7 +349,7 @@ impl Simulation {
         let key = self.random_key();
         let machine = &mut self.machines[index];
         let run = machine.run.as_ref()?;
-        let newest = run.node.view().cluster?.keys.newest();
+        let newest = run.node.view().base.cluster?.keys.newest();
         if machine.disk.keys.newest() != newest {
             return None;
         }

@@ -286,7 +286,7 @@ impl Simulation {
 
     /// The number of datagrams that a node has rejected.
     fn rejected_datagrams(&self, index: usize) -> Option<u64> {
-        let cluster = self.machines[index].run.as_ref()?.node.view().cluster?;
+        let cluster = self.machines[index].run.as_ref()?.node.view().base.cluster?;
         Some(cluster.traffic.rejected.values().sum())
     }
 }

@@ -74,7 +74,7 @@ impl Simulation {
             return false;
         };
         let (Some(client_cluster), Some(server_cluster)) =
-            (client_run.node.view().cluster, server_run.node.view().cluster)
+            (client_run.node.view().base.cluster, server_run.node.view().base.cluster)
         else {
             return false;
         };
@@ -128,8 +128,9 @@ impl Simulation {
             state.encoding_version_for(self.machines[client].id),
             self.machines[client].encoding_max,
         );
-        let writes =
-            state.delta_since(seen).map(|write| encode_write_in(&write, encoding_version).unwrap());
+        let writes = state
+            .writes_since(seen)
+            .map(|write| encode_write_in(&write, encoding_version).unwrap());
         let writes: Vec<_> = writes.collect();
         let (mut events, mut unreadable) = (vec![], UnreadableWrites::default());
         for chunk in writes.chunks(1 + self.random.below(20)) {
@@ -235,7 +236,7 @@ impl Simulation {
         introducer: usize,
     ) {
         let Some(run) = &self.machines[introducer].run else { return };
-        let (view, cluster) = (run.view.clone(), run.node.view().cluster);
+        let (view, cluster) = (run.view.clone(), run.node.view().base.cluster);
         let machine = &self.machines[newcomer];
         if machine.membership != Membership::Joining || machine.disk.writer != writer {
             return;
@@ -252,10 +253,11 @@ impl Simulation {
         let mut state = ClusterState::new(writer).with_encoding_version_max(encoding_max);
         let mut disk = Disk::new(writer, cluster.keys);
         let empty = VersionVector::default();
-        for write in view.delta_since(&empty) {
-            let write =
-                state.decode_write(&encode_write_in(&write, encoding_version).unwrap()).unwrap();
-            match state.apply(write, wall) {
+        for write in view.writes_since(&empty) {
+            let write = state
+                .decode_readable_write(&encode_write_in(&write, encoding_version).unwrap())
+                .unwrap();
+            match state.apply_write(write, wall) {
                 ApplyOutcome::Applied(step) => disk.write_rows(state::encode_rows(&step).unwrap()),
                 ApplyOutcome::AlreadySeen | ApplyOutcome::Dropped => {
                     return self.fail("a joining node rejects a write".to_owned());

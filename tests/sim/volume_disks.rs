@@ -129,7 +129,8 @@ impl Simulation {
         let (now, machine) = (self.queue.now, &self.machines[index]);
         let run =
             machine.run.as_ref().filter(|run| run.commits.is_idle() && machine.paused_until <= now);
-        let Some((run_id, listed)) = run.map(|run| (run.id, run.node.view().volume_tasks)) else {
+        let Some((run_id, listed)) = run.map(|run| (run.id, run.node.view().base.volume_tasks))
+        else {
             return;
         };
         let has_containers = !machine.containers.is_empty();

@@ -178,8 +178,9 @@ impl Simulation {
         let problem = self.unsettled_data().unwrap_or_default();
         let runs = self.machines.iter().filter_map(|machine| machine.run.as_ref());
         let views = runs.map(|run| run.node.view());
-        let views: Vec<_> =
-            views.map(|view| (view.volume_tasks, view.stuck, view.activities)).collect();
+        let views: Vec<_> = views
+            .map(|view| (view.base.volume_tasks, view.base.stuck, view.base.activities))
+            .collect();
         self.fail(format!("after {after}: {problem}: {views:?}"));
     }
 

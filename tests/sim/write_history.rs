@@ -116,7 +116,7 @@ impl WriteHistory {
     pub(crate) fn check_values(&self, state: &ClusterState) -> Result<(), String> {
         let mut actual_by_key: BTreeMap<String, BTreeSet<Dot>> = BTreeMap::new();
         let empty = VersionVector::default();
-        for write in state.delta_since(&empty) {
+        for write in state.writes_since(&empty) {
             let (key, is_value) = key_of(&write.change);
             if is_value {
                 actual_by_key.entry(key).or_default().insert(write.dot);
@@ -135,7 +135,7 @@ impl WriteHistory {
             if expected != actual {
                 let empty = VersionVector::default();
                 let writes =
-                    state.delta_since(&empty).filter(|write| key_of(&write.change).0 == *key);
+                    state.writes_since(&empty).filter(|write| key_of(&write.change).0 == *key);
                 let writes: Vec<_> = writes.map(|write| (write.dot, write.past)).collect();
                 let known = dots
                     .iter()

@@ -41,7 +41,13 @@ pub struct LocalFacts {
 
 impl Condition {
     /// A warning. `topic` distinguishes the problems that one subject can have at the same time.
-    pub(crate) fn new(kind: AlertKind, subject: String, topic: &str, title: String) -> Self {
+    pub(crate) fn new(
+        kind: impl Into<AlertKind>,
+        subject: String,
+        topic: &str,
+        title: String,
+    ) -> Self {
+        let kind = kind.into();
         let id = format!("{subject} {topic}");
         let severity = AlertSeverity::Warning;
         let alert = Alert { id, kind, severity, subject, title, ..Alert::default() };

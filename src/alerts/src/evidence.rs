@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::IpAddr,
-    sync::Arc,
 };
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
@@ -13,7 +12,7 @@ use fizz_model::{
     federation::ServiceHealth,
     spec::{Protocol, ServiceSpec},
 };
-use fizz_node::{HealthCheckResult, NodeView};
+use fizz_node::{BaseView, HealthCheckResult};
 use fizz_wire::Gateway;
 
 /// The period whose requests are judged.
@@ -49,7 +48,6 @@ pub struct Evidence {
     pub(crate) gateway: Option<Gateway>,
     pub(crate) tasks: BTreeMap<&'static str, TaskState>,
     pub(crate) failures: Vec<Failure>,
-    pub(crate) missing_replicas: BTreeMap<ServiceKey, Arc<str>>,
     pub(crate) monitors: BTreeMap<ContainerId, MonitorFailures>,
 }
 
@@ -190,7 +188,7 @@ pub struct Server<'a> {
 }
 
 /// The replicas on this node that should accept connections now.
-pub fn servers(view: &NodeView) -> impl Iterator<Item = Server<'_>> {
+pub fn servers(view: &BaseView) -> impl Iterator<Item = Server<'_>> {
     let own = view.state.containers_on(view.me).filter(|it| it.one_off.is_none());
     own.filter(|it| it.is_serving() && !it.is_paused()).filter_map(|container| {
         let key = &container.service;
@@ -226,7 +224,7 @@ impl Evidence {
     /// Records the counters of all routes of this node's proxy, each with its service and its name.
     pub fn record_requests(
         &mut self,
-        view: &NodeView,
+        view: &BaseView,
         routes: impl IntoIterator<Item = (ServiceKey, String, RequestCounts)>,
         now: MonotonicTime,
     ) {
@@ -279,20 +277,12 @@ impl Evidence {
         self.tasks = tasks;
     }
 
-    /// Records why replicas have no container, from [`fizz_node::Node::missing_replicas`].
-    #[doc(hidden)]
-    pub fn record_missing_replicas(&mut self, reasons: BTreeMap<ServiceKey, Arc<str>>) {
-        self.missing_replicas = reasons;
-    }
-
     /// Records all failures of this node's last examination.
-    #[doc(hidden)]
     pub fn record_failures(&mut self, failures: Vec<Failure>) {
         self.failures = failures;
     }
 
     /// Records a result of a container's monitor. It takes `retries` consecutive failures to make a problem.
-    #[doc(hidden)]
     pub fn record_monitor(
         &mut self,
         container: ContainerId,
@@ -313,7 +303,6 @@ impl Evidence {
     }
 
     /// Forgets the results of the monitors of all containers but these.
-    #[doc(hidden)]
     pub fn retain_monitors(&mut self, containers: &BTreeSet<ContainerId>) {
         self.monitors.retain(|id, _| containers.contains(id));
     }
@@ -324,7 +313,7 @@ impl Evidence {
     }
 
     /// Forgets what is over. Returns the numbers of kills since the last call.
-    pub fn advance(&mut self, view: &NodeView, now: WallTime) -> BTreeMap<ContainerId, u32> {
+    pub fn advance(&mut self, view: &BaseView, now: WallTime) -> BTreeMap<ContainerId, u32> {
         self.ports.retain(|((id, restarts), _), _| {
             view.state.container(*id).is_some_and(|it| it.restart_count == *restarts)
         });
@@ -339,13 +328,13 @@ impl Evidence {
 }
 
 /// Whether a route's target is an import, or a service that nobody has stopped.
-fn should_answer(view: &NodeView, key: &ServiceKey) -> bool {
+fn should_answer(view: &BaseView, key: &ServiceKey) -> bool {
     let service = view.state.services().get(key);
     service.is_none_or(|it| it.desired_state == DesiredState::Run && it.replicas != 0)
 }
 
 /// The services and imports that should answer requests now.
-fn serving_services(view: &NodeView) -> BTreeSet<ServiceKey> {
+fn serving_services(view: &BaseView) -> BTreeSet<ServiceKey> {
     let replicas = view.state.containers().filter(|it| it.one_off.is_none());
     let serving = replicas.filter(|it| view.is_serving(it) && !it.is_paused());
     let services: BTreeSet<&ServiceKey> = serving.map(|it| &it.service).collect();
@@ -356,6 +345,6 @@ fn serving_services(view: &NodeView) -> BTreeSet<ServiceKey> {
     services.into_iter().filter(|key| should_run(view, key)).cloned().chain(imports).collect()
 }
 
-fn should_run(view: &NodeView, key: &ServiceKey) -> bool {
+fn should_run(view: &BaseView, key: &ServiceKey) -> bool {
     view.state.services().get(key).is_some_and(|it| it.desired_state == DesiredState::Run)
 }

@@ -31,7 +31,7 @@ pub use app::Limits;
 pub use backend::{
     Acme, AddressUse, Alerts, BinaryInfo, Clock, Cluster, DaemonHandle, DiskSpace, Doctor,
     Federation, Host, HostStatus, Http, Ingress, LockStatus, MemberStream, MeshPeer, NewToken,
-    PendingRequest, PullTimes, Sealer, Stream, TakenPortsAndNames, TokenStatus,
+    PendingRequest, PullTimes, Sealer, Stream, TakenPortsAndNames, TokenStatus, ViewSource,
     delivery::Delivery,
     volume_backups::{
         BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_PATH, RESTORE_STAGING_SUFFIX,
@@ -51,7 +51,7 @@ pub use render::{certificates, dns_settings, source_settings};
 pub use routes::{history::COPIES_PATH, sources::present_folder};
 pub use server::{
     Listeners, connection::RemoteClient, exposition::serve_metrics, refusing_server::serve_refusal,
-    serve, serve_with_delivery,
+    serve,
 };
 
 /// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.

@@ -8,6 +8,18 @@
     reason = "the inner item of the same name documents the fields, variants and methods"
 )]
 
+#[cfg(target_os = "linux")]
+pub mod alerts;
+#[cfg(target_os = "linux")]
+pub mod api;
+#[cfg(target_os = "linux")]
+mod conversion;
+#[cfg(target_os = "linux")]
+pub mod daemon;
+#[cfg(target_os = "linux")]
+pub mod gossip;
+#[cfg(target_os = "linux")]
+pub mod node;
 pub mod wire;
 #[cfg(target_os = "linux")]
 pub mod stored_texts;

@@ -14,7 +14,7 @@ use super::config::values::{
 /// Runs the Fizz daemon on this machine.
 ///
 /// Flags override environment variables, which override the configuration file.
-#[derive(Args, Clone, Debug, Default)]
+#[derive(Args, Clone, Debug, Default, PartialEq)]
 pub struct DaemonArgs {
     /// Configuration file [default: /etc/fizz/config.yaml, if it exists]
     #[arg(long, value_name = "FILE", env = "FIZZ_CONFIG")]

@@ -59,12 +59,10 @@ pub(super) async fn assemble(
     let mesh = open_mesh(config, data, &state).await?;
     let node = create_node(config, data, state, mesh.as_ref(), &alert_memory, clock.now())?;
     let (view_sender, views) = watch::channel(Arc::new(node.view()));
-    let (missing_sender, missing_replicas) = watch::channel(node.missing_replicas());
     let (requests, request_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
     let (events, event_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (job_sender, backup_jobs) = mpsc::channel(volume_backups::JOBS_MAX);
-    let (runtime_requests, runtime_request_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
-    let handle = NodeHandle { views, missing_replicas, requests, events, runtime_requests };
+    let handle = NodeHandle { views, requests, events };
     let (services, http_loop, start_checks) =
         shared_services(config, data, handle, mesh, clock, tasks)?;
     let Services { mesh, federation, log, metrics, .. } = &services;
@@ -95,13 +93,11 @@ pub(super) async fn assemble(
         executor: executor.clone(),
         prober: Prober::new(&services, tasks),
         view: view_sender,
-        missing_replicas: missing_sender,
         log: Arc::clone(log),
         metrics: Arc::clone(metrics),
         clock,
         requests: request_receiver,
         events: event_receiver,
-        runtime_requests: runtime_request_receiver,
         workers: Handle::current(),
         watchdog: systemd::watchdog_interval(),
     };
@@ -197,7 +193,7 @@ fn api_backend(
     DaemonHandle {
         requests: node.requests.clone(),
         backup_jobs,
-        view: node.views.clone(),
+        views: fizz_api::ViewSource::new(node.views.clone()),
         events: Arc::clone(&services.log),
         history: services.recorder.history.clone(),
         alerts: Arc::clone(alerts) as _,

@@ -45,7 +45,10 @@ fn log_event(event: &wire::Event) {
     let kind = &event.kind;
     let name = event.name.as_deref();
     let state = event.state.as_deref();
-    debug_assert!(!matches!(kind, EventKind::Other(_)), "`{kind}` is not in the API's document");
+    debug_assert!(
+        EventKind::SPELLINGS.contains(&kind.as_str()),
+        "`{kind}` is not in the API's document"
+    );
     let project = event.project.as_deref();
     let service = event.service.as_deref();
     let reason = event.reason.as_deref();

@@ -38,7 +38,6 @@ use crate::{
         prober::{ProbeTarget, Prober},
     },
     host::{priority, systemd},
-    node_handle::{ContainerRequest, MissingReplicas},
     persistence::commits::{Commits, FailedWrite},
     view_schedule::{ViewSchedule, ViewUpdate},
 };
@@ -75,8 +74,6 @@ pub(super) struct EventLoop {
     pub(super) prober: Prober,
     /// Publishes snapshots of the node.
     pub(super) view: watch::Sender<Arc<NodeView>>,
-    /// Publishes with each snapshot why replicas have no container.
-    pub(super) missing_replicas: watch::Sender<MissingReplicas>,
     /// The events for the API's clients.
     pub(super) log: Arc<EventLog>,
     /// The daemon's metrics.
@@ -87,8 +84,6 @@ pub(super) struct EventLoop {
     pub(super) requests: mpsc::Receiver<PendingRequest>,
     /// Events for the node.
     pub(super) events: mpsc::Receiver<Event>,
-    /// The requests to the runtime that the node must know before it gets the next events.
-    pub(super) runtime_requests: mpsc::Receiver<ContainerRequest>,
     /// The runtime on which effects are carried out.
     pub(super) workers: Handle,
     /// How often to notify systemd's watchdog, if it has one.
@@ -101,8 +96,6 @@ pub(super) enum DeferredAction {
     PublishView(Arc<NodeView>),
     /// Publish this view. If only its measurements are new, no task is woken.
     RefreshView(Arc<NodeView>),
-    /// Publish these reasons.
-    PublishMissingReplicas(MissingReplicas),
     /// Carry out this effect.
     Effect(Effect),
 }
@@ -240,9 +233,6 @@ impl EventLoop {
                 Some(pending) = self.requests.recv(), if batch.len() < BATCH_MAX => {
                     batch.extend(replies.register(pending, &mut self.commits));
                 }
-                Some((container, request)) = self.runtime_requests.recv() => {
-                    self.node.note_runtime_request(container, request);
-                }
                 () = wait_until(self.clock, tick) => {}
                 () = yield_now(), if !batch.is_empty() => {}
             }
@@ -311,9 +301,6 @@ impl EventLoop {
         let event_count = batch.len();
         let mut update = ViewUpdate::Keep;
         let mut deferred = vec![];
-        while let Ok((container, request)) = self.runtime_requests.try_recv() {
-            self.node.note_runtime_request(container, request);
-        }
         while let Some(event) = batch.pop_front() {
             update = update.max(ViewUpdate::after_event(&event));
             for effect in self.node.handle(event, self.clock.now()) {
@@ -342,9 +329,6 @@ impl EventLoop {
             ViewUpdate::Refresh => vec![DeferredAction::RefreshView(Arc::new(self.node.view()))],
             ViewUpdate::Publish => vec![DeferredAction::PublishView(Arc::new(self.node.view()))],
         };
-        if !actions.is_empty() {
-            actions.push(DeferredAction::PublishMissingReplicas(self.node.missing_replicas()));
-        }
         actions.extend(deferred.into_iter().map(DeferredAction::Effect));
         let mut stop_reason = None;
         for action in actions {
@@ -377,9 +361,6 @@ impl EventLoop {
                 self.view.send_if_modified(|current| {
                     !std::mem::replace(current, view).has_same_decisions(current)
                 });
-            }
-            DeferredAction::PublishMissingReplicas(reasons) => {
-                self.missing_replicas.send_replace(reasons);
             }
             DeferredAction::Effect(effect) => return self.carry_out_effect(effect, replies),
         }

@@ -1,27 +1,17 @@
 //! How the daemon's components reach the node, which the event loop owns.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use fizz_api::PendingRequest;
-use fizz_model::{ContainerId, ServiceKey};
-use fizz_node::{Event, NodeView, Refusal, Request, Response, RuntimeRequest};
+use fizz_node::{Event, NodeView, Refusal, Request, Response};
 use tokio::sync::{mpsc, oneshot, watch};
-
-/// The result of [`fizz_node::Node::missing_replicas`].
-pub(crate) type MissingReplicas = BTreeMap<ServiceKey, Arc<str>>;
-
-/// A container, and what a program has asked of the runtime for it.
-pub(crate) type ContainerRequest = (ContainerId, RuntimeRequest);
 
 /// The node's views and queues. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct NodeHandle {
     pub(crate) views: watch::Receiver<Arc<NodeView>>,
-    pub(crate) missing_replicas: watch::Receiver<MissingReplicas>,
     pub(crate) requests: mpsc::Sender<PendingRequest>,
     pub(crate) events: mpsc::Sender<Event>,
-    /// The node gets these before any event that is sent after them.
-    pub(crate) runtime_requests: mpsc::Sender<ContainerRequest>,
 }
 
 impl NodeHandle {

@@ -26,6 +26,7 @@ impl ViewUpdate {
         match event {
             Event::Tick
             | Event::RuntimeFound(_)
+            | Event::RuntimeRequested(..)
             | Event::Datagram(..)
             | Event::Persisted(_)
             | Event::WritesFetched(..)

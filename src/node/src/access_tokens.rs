@@ -8,7 +8,7 @@ use fizz_cluster::{
 };
 use fizz_model::{GrantName, WallTime};
 
-use super::{RecordRequest, Refusal};
+use super::{RecordCheck, RecordRequest, Refusal};
 
 /// Grants need version 3 of the replicated state's encoding on all nodes.
 const ACCESS_TOKENS: Feature =
@@ -23,12 +23,16 @@ impl RecordRequest {
     #[must_use]
     pub fn grant(name: GrantName, grant: Option<GrantRecord>) -> Self {
         let change = Change::Grant(name, grant.map(Arc::new));
-        Self { change, feature: ACCESS_TOKENS, check: check_grant }
+        Self { change, feature: ACCESS_TOKENS, check: RecordCheck::Grant }
     }
 }
 
 /// Only an existing token can be revoked. The name of an expired token may be used again.
-fn check_grant(state: &ClusterState, change: &Change, now: WallTime) -> Result<(), Refusal> {
+pub(crate) fn check_grant(
+    state: &ClusterState,
+    change: &Change,
+    now: WallTime,
+) -> Result<(), Refusal> {
     let Change::Grant(name, new_grant) = change else { return Ok(()) };
     let current = state.grants().get(name);
     if new_grant.is_none() {

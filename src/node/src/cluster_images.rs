@@ -7,7 +7,7 @@ use fizz_cluster::state::{ClusterState, EncodingVersion, Feature, Template};
 use fizz_model::{BlobDigest, ClusterImage, NodeId, spec::FileSetUse};
 use fizz_scheduler::Turn;
 
-use super::{DeployRequest, FieldError, NodeView, store::Store};
+use super::{BaseView, DeployRequest, FieldError, store::Store};
 
 /// Fizz releases that do not read version 6 of the replicated state's encoding would run any image of the service's
 /// name.
@@ -47,7 +47,7 @@ pub fn retained_images(state: &ClusterState) -> BTreeSet<BlobDigest> {
 
 /// The deployed images of which this node must keep a copy. Each has `copies` such nodes among those that are alive.
 #[must_use]
-pub fn images_to_replicate(view: &NodeView, copies: usize) -> BTreeSet<BlobDigest> {
+pub fn images_to_replicate(view: &BaseView, copies: usize) -> BTreeSet<BlobDigest> {
     let others = view.alive_peers();
     let mut images = digests(deployed_templates(&view.state));
     images.retain(|image| rank(*image, view.me, &others) < copies);

@@ -8,7 +8,7 @@ use fizz_cluster::{
 };
 use fizz_model::{GrantName, WallTime};
 
-use crate::{Now, RecordRequest, Refusal, store::Store};
+use crate::{Now, RecordCheck, RecordRequest, Refusal, store::Store};
 
 const CONSOLE: Feature = Feature {
     name: "the published console and its logins",
@@ -26,7 +26,7 @@ impl RecordRequest {
         Self {
             change: Change::Console(console.map(Arc::new)),
             feature: CONSOLE,
-            check: check_publication,
+            check: RecordCheck::Publication,
         }
     }
 
@@ -36,19 +36,27 @@ impl RecordRequest {
         Self {
             change: Change::Login(name, login.map(Arc::new)),
             feature: CONSOLE,
-            check: check_login,
+            check: RecordCheck::Login,
         }
     }
 }
 
-fn check_publication(state: &ClusterState, change: &Change, _: WallTime) -> Result<(), Refusal> {
+pub(crate) fn check_publication(
+    state: &ClusterState,
+    change: &Change,
+    _: WallTime,
+) -> Result<(), Refusal> {
     if matches!(change, Change::Console(None)) && state.console().is_none() {
         return Err(Refusal::Conflict("the console is not published".to_owned()));
     }
     Ok(())
 }
 
-fn check_login(state: &ClusterState, change: &Change, now: WallTime) -> Result<(), Refusal> {
+pub(crate) fn check_login(
+    state: &ClusterState,
+    change: &Change,
+    now: WallTime,
+) -> Result<(), Refusal> {
     let Change::Login(name, Some(login)) = change else { return Ok(()) };
     let current = state.logins().get(name);
     // The name is public. Only someone who knows the whole code and has approved it may end the login.

@@ -1,11 +1,15 @@
 //! Passes each request to the module that carries it out.
 
-use fizz_cluster::gossip::Key;
-use fizz_model::SecretsLockId;
+use fizz_cluster::{
+    gossip::Key,
+    state::{Change, ClusterState},
+};
+use fizz_model::{SecretsLockId, WallTime};
 
 use super::{
-    Node, Now, RecordRequest, Refusal, Request, Response,
+    Node, Now, RecordCheck, RecordRequest, Refusal, Request, Response, access_tokens,
     certificates::requests::change_certificate,
+    console,
     data::records::write_own_data,
     deployments::{
         commands::{apply_verb, down, plan_scale},
@@ -15,8 +19,10 @@ use super::{
     },
     dns::change_dns,
     federation::requests::change_federation,
+    floating,
     membership::{admit, readmit, remove_node, rotate_cluster_key, set_labels},
-    notifications::change_channel,
+    notices,
+    notifications::{self, change_channel},
     placement::{rebalance::rebalance, services::explain},
     reboot::change_reboot,
     rehearsal::take_dry_run,
@@ -159,7 +165,30 @@ fn write_record(store: &mut Store, request: RecordRequest, now: Now) -> Result<R
     if !change.is_removal() {
         store.state.supports(feature).map_err(|error| Refusal::Conflict(error.to_string()))?;
     }
-    check(&store.state, &change, now.wall)?;
+    check.apply(&store.state, &change, now.wall)?;
     store.write(change, now);
     Ok(Response::Done)
+}
+
+impl RecordCheck {
+    /// Refuses a change that breaks these rules.
+    pub fn apply(
+        &self,
+        state: &ClusterState,
+        change: &Change,
+        now: WallTime,
+    ) -> Result<(), Refusal> {
+        match self {
+            Self::None => Ok(()),
+            Self::Grant => access_tokens::check_grant(state, change, now),
+            Self::Publication => console::check_publication(state, change, now),
+            Self::Login => console::check_login(state, change, now),
+            Self::Silence => notifications::check_silence(state, change, now),
+            Self::NewAddress => floating::check_addition(state, change, now),
+            Self::ExistingAddress => floating::check_existence(state, change, now),
+            Self::NewNotice => notices::check_room(state, change, now),
+            Self::Acknowledgement => notices::check_acknowledgement(state, change, now),
+            Self::Custom(check) => (check.0)(state, change, now),
+        }
+    }
 }

@@ -16,7 +16,7 @@ use fizz_model::{
     spec::HealthSpec,
 };
 
-use super::{Activity, DataReport, NodeInventory, Request, RequestId};
+use super::{Activity, DataReport, NodeInventory, Request, RequestId, RuntimeRequest};
 
 /// An event that a node handles.
 #[derive(Debug)]
@@ -36,6 +36,9 @@ pub enum Event {
     DiskFull(bool),
     /// The runtime does not answer, for this reason.
     RuntimeLost(Arc<str>),
+    /// A program has asked the runtime to stop or start a container. This takes effect with the container's next
+    /// observation.
+    RuntimeRequested(ContainerId, RuntimeRequest),
     /// The current state of one container in the runtime.
     ContainerObserved(ContainerId, Observation),
     /// The progress of the operation on a container.
@@ -100,6 +103,7 @@ impl Event {
             | Self::PrimaryChecked(..)
             | Self::HealthChecked(..) => true,
             Self::Datagram(..)
+            | Self::RuntimeRequested(..)
             | Self::Persisted(_)
             | Self::WritesFetched(..)
             | Self::FetchEnded(..)

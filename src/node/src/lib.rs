@@ -84,7 +84,7 @@ pub use preflight::FieldError;
 pub use projects::{parsed_compose::ParsedCompose, placements::Placements, transitive_dependents};
 pub use refusal::Refusal;
 pub use request::{
-    AdmitNodeRequest, KeyRotation, LockRequest, RecordRequest, Request, RequestId,
+    AdmitNodeRequest, KeyRotation, LockRequest, Request, RequestId,
     certificate::CertificateRequest,
     channel::{ChannelAction, ChannelRequest},
     federation::{FederationRequest, GatewayStatus},
@@ -92,6 +92,7 @@ pub use request::{
         DeployRequest, DownRequest, MigrateToOverlayRequest, RemovedImages, RollbackRequest,
         RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb,
     },
+    record::{CustomCheck, RecordCheck, RecordRequest},
     upgrade::{UpgradeRequest, UpgradeStart, UpgradeVerb},
     volume::{VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
 };
@@ -110,13 +111,15 @@ pub use upgrade::{
     order::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     requests::planned_upgrade,
 };
-pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Spreading, Traffic};
+pub use view::{
+    BaseView, CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Spreading, Traffic,
+};
 
 use fizz_cluster::{
     gossip::Input,
     state::{ClusterState, NodeRecord, Outage},
 };
-use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, ServiceKey};
+use fizz_model::{MonotonicTime, NodeId, ProjectName, ServiceKey};
 
 use agent::{
     ContainerAgent,
@@ -174,14 +177,6 @@ impl Node {
         self.store.join(config, now);
         self.gc = GarbageCollector::new(now.monotonic);
         self
-    }
-
-    /// Tells the node what a program has asked of the runtime. This must precede the observation of the container.
-    #[doc(hidden)]
-    pub fn note_runtime_request(&mut self, container: ContainerId, request: RuntimeRequest) {
-        if self.store.state.container(container).is_some_and(|it| it.node == self.store.me) {
-            self.agent.note_runtime_request(container, request);
-        }
     }
 
     /// Handles one event, and returns what the daemon is to do.
@@ -274,6 +269,10 @@ impl Node {
             Event::DiskFull(is_full) => store.host.has_full_disk = is_full,
             Event::PreStopFailed(id, reason) => failed_hooks::report(store, id, &reason, now),
             Event::RuntimeLost(reason) => agent.runtime_lost(store, reason, now),
+            Event::RuntimeRequested(container, request) => {
+                agent.runtime_requested(store, container, request);
+                return false;
+            }
             Event::ContainerObserved(container, observation) => {
                 agent.container_observed(store, container, observation, now)
             }
@@ -358,7 +357,7 @@ impl Node {
     #[must_use]
     pub fn view(&self) -> NodeView {
         let Self { store, agent, volumes, .. } = self;
-        NodeView {
+        let base = BaseView {
             me: store.me,
             state: store.state.clone(),
             projects: store
@@ -382,13 +381,12 @@ impl Node {
             volume_tasks: volumes.tasks().to_vec(),
             services_on_one_node: self.spreader.services_on_one_node().clone(),
             groups: agent.group_statuses(store),
-        }
+        };
+        NodeView { base, missing_replicas: self.missing_replicas() }
     }
 
-    /// The services with a replica that waits and has no container, with the reasons. What a container waits for is in
-    /// [`NodeView::activities`].
+    /// [`NodeView::missing_replicas`], without the rest of a view.
     #[must_use]
-    #[doc(hidden)]
     pub fn missing_replicas(&self) -> BTreeMap<ServiceKey, Arc<str>> {
         let missing = self.store.last_published_status.missing_replicas();
         missing.map(|(key, reason)| (key.clone(), reason.clone())).collect()

@@ -9,7 +9,7 @@ use fizz_cluster::state::{
 };
 use fizz_model::{Millis, WallTime};
 
-use crate::{Now, RecordRequest, Refusal, store::Store};
+use crate::{Now, RecordCheck, RecordRequest, Refusal, store::Store};
 
 const NOTICES: Feature =
     Feature { name: "notices", encoding_version: EncodingVersion(11), first_release: "0.4" };
@@ -77,33 +77,30 @@ impl RecordRequest {
     pub fn acknowledge(id: String, notice: &NoticeRecord) -> Self {
         let acknowledged = NoticeRecord { is_acknowledged: true, ..notice.clone() };
         let change = Change::Notice(id, Some(Arc::new(acknowledged)));
-        Self { change, feature: NOTICES, check: check_acknowledgement }
+        Self { change, feature: NOTICES, check: RecordCheck::Acknowledgement }
     }
 
     /// Raises a notice about backups. It replaces the previous one of its kind about the same data.
     #[must_use]
-    #[doc(hidden)]
     pub fn raise_backup_notice(notice: NoticeRecord) -> Self {
         let change = Change::Notice(id_of(&notice), Some(Arc::new(notice)));
-        Self { change, feature: BACKUP_NOTICES, check: check_room }
+        Self { change, feature: BACKUP_NOTICES, check: RecordCheck::NewNotice }
     }
 
     /// Raises a notice about kept files. It replaces the previous one about the same data.
     #[must_use]
-    #[doc(hidden)]
     pub fn raise_files_notice(notice: NoticeRecord) -> Self {
         Self { feature: FILE_SETS, ..Self::raise_backup_notice(notice) }
     }
 
     /// Removes the notice with this id, as what it reports has been put right.
     #[must_use]
-    #[doc(hidden)]
     pub fn end_notice(id: String) -> Self {
-        Self { change: Change::Notice(id, None), feature: NOTICES, check: |_, _, _| Ok(()) }
+        Self { change: Change::Notice(id, None), feature: NOTICES, check: RecordCheck::None }
     }
 }
 
-fn check_room(state: &ClusterState, _: &Change, _: WallTime) -> Result<(), Refusal> {
+pub(crate) fn check_room(state: &ClusterState, _: &Change, _: WallTime) -> Result<(), Refusal> {
     let open = state.notices().iter().filter(|(_, notice)| !notice.is_acknowledged);
     if open.count() >= NOTICES_MAX {
         return Err(Refusal::Conflict("too many notices are not acknowledged".to_owned()));
@@ -111,7 +108,7 @@ fn check_room(state: &ClusterState, _: &Change, _: WallTime) -> Result<(), Refus
     Ok(())
 }
 
-fn check_acknowledgement(
+pub(crate) fn check_acknowledgement(
     state: &ClusterState,
     change: &Change,
     _: WallTime,

@@ -9,7 +9,7 @@ use fizz_cluster::state::{
 use fizz_model::{ChannelName, Millis, WallTime};
 
 use crate::{
-    ChannelAction, ChannelRequest, Now, RecordRequest, Refusal, Response,
+    ChannelAction, ChannelRequest, Now, RecordCheck, RecordRequest, Refusal, Response,
     secrets::wrapping::{require_secrets_lock_key, wrap_secret},
     store::Store,
 };
@@ -96,11 +96,15 @@ impl RecordRequest {
     #[must_use]
     pub fn silence(subject: String, silence: Option<SilenceRecord>) -> Self {
         let change = Change::Silence(subject, silence.map(Arc::new));
-        Self { change, feature: NOTIFICATIONS, check: check_silence }
+        Self { change, feature: NOTIFICATIONS, check: RecordCheck::Silence }
     }
 }
 
-fn check_silence(state: &ClusterState, change: &Change, now: WallTime) -> Result<(), Refusal> {
+pub(crate) fn check_silence(
+    state: &ClusterState,
+    change: &Change,
+    now: WallTime,
+) -> Result<(), Refusal> {
     let Change::Silence(subject, silence) = change else { return Ok(()) };
     let active = state.silences().iter().filter(|(_, silence)| now < silence.expires);
     match (state.silences().get(subject), silence) {

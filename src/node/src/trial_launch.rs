@@ -9,7 +9,7 @@ use fizz_model::{
 };
 use fizz_scheduler::local_image_key;
 
-use super::{Launch, NodeView, projects::parsed_project::local_image_services};
+use super::{BaseView, Launch, projects::parsed_project::local_image_services};
 
 /// How a node gets a service's image.
 pub(super) struct ImagePolicy {
@@ -42,7 +42,7 @@ pub(super) fn image_policy(
     ImagePolicy { pull, requires_exact_image: is_built && (service.has_build || !is_never_pulled) }
 }
 
-impl NodeView {
+impl BaseView {
     /// The launch of a trial container of a service, which is never started. Its id and name are the same for all
     /// services. `None` if the service's definition is not decoded.
     #[must_use]

@@ -4,6 +4,7 @@ use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
+    ops::{Deref, DerefMut},
     sync::Arc,
 };
 
@@ -21,9 +22,52 @@ use rpds::RedBlackTreeSetSync;
 
 use super::{Activity, GroupStatus, RuntimeStatus, VolumeTask};
 
-/// An immutable snapshot of a node for readers.
+/// An immutable snapshot of a node for readers. It also has the fields and methods of its [`BaseView`].
 #[derive(Clone, Debug)]
 pub struct NodeView {
+    /// The fields that the library has released.
+    pub base: BaseView,
+    /// The services with a replica that waits and has no container, with the reasons. What a container waits for is in
+    /// [`BaseView::activities`].
+    pub missing_replicas: BTreeMap<ServiceKey, Arc<str>>,
+}
+
+impl NodeView {
+    /// Whether another view has the same topology, the same states of members, services and the runtime, and the same
+    /// work in progress. Tasks that wait for a new view wait for one of these.
+    #[must_use]
+    pub fn has_same_decisions(&self, other: &Self) -> bool {
+        // All fields are named, so that a new one can't be forgotten. The reasons are read only when they are needed.
+        let Self { base, missing_replicas: _ } = self;
+        base.has_same_decisions(other)
+    }
+}
+
+impl From<BaseView> for NodeView {
+    /// A view that knows nothing beyond its base.
+    fn from(base: BaseView) -> Self {
+        Self { base, missing_replicas: BTreeMap::new() }
+    }
+}
+
+impl Deref for NodeView {
+    type Target = BaseView;
+
+    fn deref(&self) -> &BaseView {
+        &self.base
+    }
+}
+
+impl DerefMut for NodeView {
+    fn deref_mut(&mut self) -> &mut BaseView {
+        &mut self.base
+    }
+}
+
+/// The part of a [`NodeView`] that the library has released, as `fizz::node::NodeView`. Its methods lend parts of it, so a
+/// copy in `compat` could not have them. A new field belongs in [`NodeView`].
+#[derive(Clone, Debug)]
+pub struct BaseView {
     /// The node's id.
     pub me: NodeId,
     /// The replicated state, as this node knows it.
@@ -56,7 +100,7 @@ pub struct NodeView {
     pub groups: Vec<GroupStatus>,
 }
 
-impl NodeView {
+impl BaseView {
     /// A node's name, or its id if the node is not known.
     #[must_use]
     pub fn name_of(&self, id: NodeId) -> String {
@@ -141,7 +185,6 @@ impl NodeView {
             let states = cluster.members.iter().map(|(id, member)| (*id, member.state));
             Some((cluster.ready, states.collect::<Vec<_>>()))
         };
-        // All fields are named, so that a new one can't be forgotten.
         let Self {
             activities,
             stuck,

@@ -88,6 +88,8 @@ text_enum! {
         /// A check of `fizz doctor` fails, and no other kind of alert reports that; or the monitor of a service fails.
         CheckFailed = "check_failed",
     }
+    /// The kinds of alert that are newer than release 0.6.
+    added enum AddedAlertKind {}
 }
 
 text_enum! {

@@ -102,6 +102,8 @@ text_enum! {
         /// The requested events are no longer available: reload the current state, and continue after this event's id.
         Gap = "gap",
     }
+    /// The kinds of event that are newer than release 0.6.
+    added enum AddedEventKind {}
 }
 
 text_enum! {

@@ -60,8 +60,8 @@ use utoipa::ToSchema;
 pub use action_plans::{ActionPlan, ContainerAction, PlannedContainer};
 pub use addresses::{AddAddress, AddressState, FloatingAddress, MoveAddress, SavedAddress};
 pub use alerts::{
-    Acknowledge, AddChannel, Alert, AlertKind, AlertSeverity, Channel, ChannelKind, CreateSilence,
-    NewChannel, Notification, Silence, Status, Subject, SubjectKind, SubjectState,
+    Acknowledge, AddChannel, AddedAlertKind, Alert, AlertKind, AlertSeverity, Channel, ChannelKind,
+    CreateSilence, NewChannel, Notification, Silence, Status, Subject, SubjectKind, SubjectState,
 };
 pub use anonymous_volumes::{anonymous_mounts, is_anonymous_volume};
 pub use backup::{
@@ -102,7 +102,7 @@ pub use doctor::{
     PeerCheckQuery,
 };
 pub use engine::{EngineContainer, EngineContents};
-pub use events::{Event, EventKind, HealthOutcome, ResourceKind};
+pub use events::{AddedEventKind, Event, EventKind, HealthOutcome, ResourceKind};
 pub use federation::{
     AcceptInvitation, CreateInvitation, ExportedService, Federation, Gateway, GatewayLink,
     ImportedService, LinkRole, LinkState, Neighbour, NewInvitation, OfferedService,

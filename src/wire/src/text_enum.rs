@@ -5,6 +5,9 @@
 /// A newer daemon may have more values. An unknown value is read as `Other` and written unchanged, so that older
 /// clients continue to work, and older nodes can forward it. Handlers refuse requests with unknown values, and name the
 /// known ones. The default is the empty text. An attribute of the enum, such as `#![non_exhaustive]`, goes before its values.
+///
+/// A released enum can't get another variant. Its new values are the variants of a second enum, which follows it and begins with
+/// `added`. They convert to `Other`, and are otherwise values like the first ones.
 macro_rules! text_enum {
     (
         $(#[doc = $description:literal])+
@@ -12,6 +15,12 @@ macro_rules! text_enum {
             $(#![$attribute:meta])?
             $($(#[doc = $value_description:literal])+ $value:ident = $text:literal,)+
         }
+        $(
+            $(#[doc = $added_description:literal])+
+            added enum $added_name:ident {
+                $($(#[doc = $added_value_description:literal])+ $added:ident = $added_text:literal,)*
+            }
+        )?
     ) => {
         $(#[doc = $description])+
         #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +33,7 @@ macro_rules! text_enum {
 
         impl $name {
             /// The texts of all values that this version knows.
-            $vis const SPELLINGS: &'static [&'static str] = &[$($text),+];
+            $vis const SPELLINGS: &'static [&'static str] = &[$($text,)+ $($($added_text,)*)?];
 
             /// The text in JSON.
             #[must_use]
@@ -94,6 +103,7 @@ macro_rules! text_enum {
                 let description = concat!(
                     $($description, "\n",)+
                     $("\n- `", $text, "`:", $($value_description,)+)+
+                    $($("\n- `", $added_text, "`:", $($added_value_description,)+)*)?
                     "\n\nLater versions may add values."
                 );
                 utoipa::openapi::ObjectBuilder::new()
@@ -105,6 +115,37 @@ macro_rules! text_enum {
         }
 
         impl utoipa::ToSchema for $name {}
+
+        $(
+            $(#[doc = $added_description])+
+            #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+            $vis enum $added_name {
+                $($(#[doc = $added_value_description])+ $added,)*
+            }
+
+            impl $added_name {
+                /// The added value that a field has, if it has one.
+                #[must_use]
+                $vis fn of(value: &$name) -> Option<Self> {
+                    let all: &[Self] = &[$(Self::$added),*];
+                    all.iter().copied().find(|added| added.as_str() == value.as_str())
+                }
+
+                /// The text in JSON.
+                #[must_use]
+                $vis fn as_str(self) -> &'static str {
+                    match self {
+                        $(Self::$added => $added_text,)*
+                    }
+                }
+            }
+
+            impl From<$added_name> for $name {
+                fn from(added: $added_name) -> Self {
+                    Self::from(added.as_str())
+                }
+            }
+        )?
     };
 }
 
@@ -126,6 +167,20 @@ mod tests {
             /// Or soon green.
             Amber = "a-m.ber",
         }
+        /// How a newer light is.
+        added enum AddedLight {
+            /// Stop.
+            Red = "red",
+        }
+    }
+
+    #[test]
+    fn an_added_value_is_read_and_written_like_the_others() {
+        let red = serde_json::from_value::<Light>(json!("red")).unwrap();
+        assert_eq!(red, AddedLight::Red.into());
+        assert_eq!(AddedLight::of(&red), Some(AddedLight::Red));
+        assert_eq!(serde_json::to_value(&red).unwrap(), json!("red"));
+        assert_eq!([Light::Green, "violet".into()].map(|it| AddedLight::of(&it)), [None, None]);
     }
 
     #[test]
@@ -156,9 +211,10 @@ mod tests {
     fn the_schema_describes_all_values() {
         let schema = serde_json::to_value(Light::schema()).unwrap();
         assert_eq!(schema["type"], "string");
-        assert_eq!(schema["enum"], json!(["green", "a-m.ber"]));
+        assert_eq!(schema["enum"], json!(["green", "a-m.ber", "red"]));
         let description = schema["description"].as_str().unwrap();
         assert!(description.starts_with("How a light is.\n"), "{description}");
         assert!(description.contains("\n- `a-m.ber`: Soon red. Or soon green.\n"), "{description}");
+        assert!(description.contains("\n- `red`: Stop.\n"), "{description}");
     }
 }

@@ -139,12 +139,12 @@ impl Cluster {
             let record = Some(Arc::new(self.node_record(node)));
             let mut node_state = ClusterState::new(writer_id(node));
             if node == 0 {
-                drop(state.write(Change::Node(*id, record), self.now().wall));
+                drop(state.write_change(Change::Node(*id, record), self.now().wall));
                 continue;
             }
-            let step = node_state.write(Change::Node(*id, record), self.now().wall);
-            for write in step.writes() {
-                drop(state.apply(write.clone(), self.now().wall));
+            let step = node_state.write_change(Change::Node(*id, record), self.now().wall);
+            for write in step.new_writes() {
+                drop(state.apply_write(write.clone(), self.now().wall));
             }
         }
         state
@@ -167,7 +167,7 @@ impl Cluster {
         let member = Node::new(self.ids[node], self.node_record(node), state, seed)
             .with_cluster(config, now);
         // The members on the disk count as alive from the start.
-        let members = member.view().cluster.map(|cluster| cluster.members).unwrap_or_default();
+        let members = member.view().base.cluster.map(|cluster| cluster.members).unwrap_or_default();
         let alive: BTreeSet<NodeId> = members.into_keys().collect();
         self.alive_pairs += alive.len();
         self.machines[node] = Some(Machine {
@@ -215,7 +215,7 @@ impl Cluster {
 
     /// The current state of a member.
     pub(crate) fn state(&self, node: usize) -> Option<Arc<ClusterState>> {
-        Some(self.machines[node].as_ref()?.node.view().state)
+        Some(self.machines[node].as_ref()?.node.state().clone())
     }
 
     /// The digest of a member's version vector.
@@ -287,7 +287,7 @@ impl Cluster {
     }
 
     fn record_secrets(&mut self, node: usize, steps: &[StateUpdate]) {
-        for write in steps.iter().flat_map(StateUpdate::writes) {
+        for write in steps.iter().flat_map(StateUpdate::new_writes) {
             if let Change::Secret(SecretPath::Registry(name), Some(_)) = &write.change {
                 self.secrets.entry((node, name.clone())).or_insert(self.network.now());
             }
@@ -380,6 +380,7 @@ fn event_name(event: &Event) -> &'static str {
         Event::WritesFetched(..) => "fetched writes",
         Event::OperationFinished(..) => "finished operation",
         Event::HealthChecked(..) | Event::PrimaryChecked(..) => "health check",
+        Event::RuntimeRequested(..) => "request to the runtime",
         Event::Persisted(_) => "commit",
         Event::Tick => "tick",
         Event::ContainersListed(..) => "list of containers",

@@ -106,7 +106,7 @@ pub(crate) fn receive(cluster: &mut Cluster, from: usize, node: usize, message: 
             if joins {
                 let wall = cluster.now().wall;
                 let state = cluster.joining_states.entry(node).or_insert_with(|| empty_state(node));
-                writes.for_each(|write| drop(Arc::make_mut(state).apply(write, wall)));
+                writes.for_each(|write| drop(Arc::make_mut(state).apply_write(write, wall)));
             } else {
                 let writes = writes.collect();
                 cluster.handle(node, Event::WritesFetched(sender, writes));
@@ -150,7 +150,7 @@ fn send_state(cluster: &mut Cluster, from: usize, to: usize, seen: &VersionVecto
         cluster.network.bytes += JOIN_RESPONSE_BYTES + MESSAGE_BYTES;
     }
     let (mut writes, mut bytes) = (vec![], 0);
-    for write in state.delta_since(seen) {
+    for write in state.writes_since(seen) {
         let write = encode_write(&write).unwrap();
         bytes += write.len() + 3;
         writes.push(write);

@@ -70,7 +70,7 @@ impl Filler {
         while self.containers < containers {
             self.add_project(&original, &mut changes);
         }
-        let update = state.write_batch(changes, Clock::start().now().wall);
+        let update = state.write_changes(changes, Clock::start().now().wall);
         store.commit(&[update]).unwrap();
     }
 

@@ -22,7 +22,9 @@ use std::{
 };
 
 use client::Client;
-use fizz_api::{DaemonHandle, EventLog, Limits, Metrics, PendingRequest, serve, wire};
+use fizz_api::{
+    DaemonHandle, EventLog, Limits, Listeners, Metrics, PendingRequest, ViewSource, serve, wire,
+};
 use fizz_cluster::{
     access::Authority,
     secrets::LockKeys,
@@ -67,7 +69,8 @@ impl TestApi {
         let listener = UnixListener::bind(directory.join("socket")).unwrap();
         let runtime: Arc<dyn Runtime> = Arc::new(Docker::new(fixture.engine.socket()));
         let mut cluster = ClusterState::new(WriterId(1));
-        let _ = cluster.write(Change::Node(fixture.node, Some(Arc::new(node()))), WallTime(1));
+        let _ =
+            cluster.write_change(Change::Node(fixture.node, Some(Arc::new(node()))), WallTime(1));
         let (view_sender, view) = watch::channel(Arc::new(view(fixture.node, &cluster)));
         let events = Arc::new(EventLog::new(0));
         let (cluster, node) = (Mutex::new(cluster), fixture.node);
@@ -83,7 +86,7 @@ impl TestApi {
             requests,
             backup_jobs: mpsc::channel(1).0,
             alerts: Arc::new(no_cluster::Problems(view.clone())),
-            view,
+            views: ViewSource::new(view),
             events,
             history: no_cluster::history(&directory),
             images: no_cluster::images(&directory, Arc::clone(&runtime)),
@@ -106,7 +109,8 @@ impl TestApi {
         // There are no other members and no remote clients.
         let ((_, members), (_, clients)) = (mpsc::channel(1), mpsc::channel(1));
         let (listener, shutdown) = (Arc::new(listener), std::future::pending());
-        tasks.spawn(serve(listener, members, clients, backend, Limits::default(), shutdown));
+        let listeners = Listeners { socket: listener, members, clients };
+        tasks.spawn(serve(listeners, backend, None, Limits::default(), shutdown));
         let client = Client::new(directory.join("socket"));
         Self { fixture, state, client, directory, _tasks: tasks }
     }
@@ -178,14 +182,15 @@ impl TestState {
 
     fn write(&self, record: ContainerRecord) {
         let mut cluster = self.cluster.lock().unwrap();
-        let _ = cluster.write(Change::Container(record.id, Some(Arc::new(record))), WallTime(2));
+        let _ =
+            cluster.write_change(Change::Container(record.id, Some(Arc::new(record))), WallTime(2));
         self.view_sender.send_replace(Arc::new(view(self.node, &cluster)));
     }
 
     /// Removes the record of a container.
     fn forget(&self, id: fizz_model::ContainerId) {
         let mut cluster = self.cluster.lock().unwrap();
-        let _ = cluster.write(Change::Container(id, None), WallTime(3));
+        let _ = cluster.write_change(Change::Container(id, None), WallTime(3));
         self.view_sender.send_replace(Arc::new(view(self.node, &cluster)));
     }
 }
@@ -225,7 +230,7 @@ async fn run_released_containers(
 }
 
 fn view(node: fizz_model::NodeId, cluster: &ClusterState) -> NodeView {
-    NodeView {
+    NodeView::from(fizz_node::BaseView {
         me: node,
         state: Arc::new(cluster.clone()),
         projects: BTreeMap::new(),
@@ -241,7 +246,7 @@ fn view(node: fizz_model::NodeId, cluster: &ClusterState) -> NodeView {
         volume_tasks: vec![],
         services_on_one_node: BTreeMap::new(),
         groups: vec![],
-    }
+    })
 }
 
 fn node() -> NodeRecord {

@@ -60,7 +60,7 @@ struct Member<'a> {
 }
 
 impl Member<'_> {
-    fn problem(&self, kind: AlertKind, topic: &str, title: &str) -> Condition {
+    fn problem(&self, kind: impl Into<AlertKind>, topic: &str, title: &str) -> Condition {
         Condition::new(
             kind,
             format!("node:{}", self.name),

@@ -47,7 +47,7 @@ fn send(node: &mut Node, request: Request) {
 }
 
 fn write(node: &mut Node, change: Change) {
-    let request = RecordRequest { change, feature: SOURCES, check: |_, _, _| Ok(()) };
+    let request = RecordRequest { change, feature: SOURCES, check: fizz_node::RecordCheck::None };
     send(node, Request::Record(Box::new(request)));
 }
 

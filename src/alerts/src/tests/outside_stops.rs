@@ -64,7 +64,7 @@ pub(super) fn view_with(replicas: u32, edit_first: impl Fn(&mut ContainerRecord)
         }
         changes.push(Change::Container(id, Some(Arc::new(container))));
     }
-    drop(Arc::make_mut(&mut view.state).write_batch(changes, START));
+    drop(Arc::make_mut(&mut view.state).write_changes(changes, START));
     view
 }
 

@@ -113,7 +113,7 @@ impl Cluster {
 
     fn write(&mut self, change: Change) {
         let now = self.now().wall;
-        drop(self.state.write(change, now));
+        drop(self.state.write_change(change, now));
     }
 
     /// Lets time pass while these conditions exist. A node's writes reach the others after all have decided.

@@ -4,6 +4,7 @@
 pub(crate) mod delivery;
 pub(crate) mod host_status;
 pub(crate) mod token_status;
+mod view_source;
 pub(crate) mod volume_backups;
 
 use std::{
@@ -20,7 +21,9 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use zeroize::Zeroizing;
 
-use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
+
+pub use view_source::ViewSource;
 
 use crate::{events::EventLog, metrics::Metrics};
 use fizz_certificates::acme::Registration;
@@ -353,8 +356,8 @@ pub struct DaemonHandle {
     pub requests: mpsc::Sender<PendingRequest>,
     /// Sends requests about backups of volumes to the daemon.
     pub backup_jobs: mpsc::Sender<BackupJob>,
-    /// The latest snapshot of the node's state.
-    pub view: watch::Receiver<Arc<NodeView>>,
+    /// The snapshots of the node's state.
+    pub views: ViewSource,
     /// The event log.
     pub events: Arc<EventLog>,
     /// What this node has recorded.
@@ -398,6 +401,6 @@ pub struct DaemonHandle {
 impl DaemonHandle {
     /// The current snapshot of the node's state.
     pub(super) fn view(&self) -> Arc<NodeView> {
-        self.view.borrow().clone()
+        self.views.latest()
     }
 }

@@ -43,7 +43,7 @@ impl ExistingNetworks {
             None => Self::default(),
         };
         // Placement needs a network that was created a moment ago.
-        let mut views = app.backend.view.clone();
+        let mut views = app.backend.views.subscribe();
         let advertised = views.wait_for(|view| unadvertised(view, &existing.in_docker).is_empty());
         let _ = timeout(RUNTIME_TIMEOUT, advertised).await;
         let view = app.backend.view();

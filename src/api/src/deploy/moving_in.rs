@@ -264,7 +264,7 @@ mod tests {
             version: older.advertised_version("0"),
             ..NodeRecord::without_machine_facts("b".parse().unwrap(), NodeState::Alive, WallTime(0))
         };
-        drop(state.write(Change::Node(NodeId(2), Some(Arc::new(member))), WallTime(1)));
+        drop(state.write_change(Change::Node(NodeId(2), Some(Arc::new(member))), WallTime(1)));
         assert!(!cluster_allows_hook(&state));
     }
 }

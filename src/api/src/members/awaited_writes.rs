@@ -66,9 +66,12 @@ mod tests {
         let before = Node::new(NodeId(1), record.clone(), ClusterState::new(WriterId(1)), 1).view();
         let mut state = ClusterState::new(WriterId(2));
         assert!(
-            !state.write(Change::Node(NodeId(2), Some(Arc::new(record))), WallTime(1)).is_empty()
+            !state
+                .write_change(Change::Node(NodeId(2), Some(Arc::new(record))), WallTime(1))
+                .is_empty()
         );
-        let after = NodeView { state: Arc::new(state), ..before.clone() };
+        let mut after = before.clone();
+        after.state = Arc::new(state);
         (Arc::new(before), Arc::new(after))
     }
 

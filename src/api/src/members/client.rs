@@ -73,7 +73,7 @@ pub(crate) async fn dial(app: &App, node: NodeId) -> Result<MemberStream, String
 
 /// Resolves with the reason when a member is lost, or when this daemon stops.
 pub(crate) fn member_lost(app: &App, node: NodeId) -> MemberLost {
-    let mut views = app.backend.view.clone();
+    let mut views = app.backend.views.subscribe();
     let shutdown = app.shutdown.clone();
     let stopping = || "this daemon is stopping".to_owned();
     Box::pin(async move {

@@ -344,7 +344,7 @@ impl<F: MemberStreamSource> MergedMemberStreams<F> {
             app: app.clone(),
             source,
             filter,
-            views: app.backend.view.clone(),
+            views: app.backend.views.subscribe(),
             states: BTreeMap::new(),
             streams: SelectAll::new(),
             reconnect_interval,
@@ -476,7 +476,7 @@ mod tests {
             let record =
                 NodeRecord::without_machine_facts(name.parse().unwrap(), state, WallTime(0));
             let _update =
-                cluster.write(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(1));
+                cluster.write_change(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(1));
             assert_eq!(other_member_count(&cluster, NodeId(1)), others, "{name}");
         }
     }

@@ -162,7 +162,7 @@ async fn forward(
         return Ok(switching);
     }
     let (mut head, body) = response.into_parts();
-    awaited_writes::wait(app.backend.view.clone(), &head.headers).await;
+    awaited_writes::wait(app.backend.views.subscribe(), &head.headers).await;
     head.headers = forwarded_headers(&head.headers);
     head.headers.remove(wire::header::AFTER);
     head.extensions.clear();

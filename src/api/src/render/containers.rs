@@ -293,7 +293,7 @@ mod tests {
             ..pending_container(TemplateHash(1))
         };
         let change = Change::Container(record.id, Some(Arc::new(record)));
-        drop(Arc::make_mut(&mut view.state).write(change, WallTime(2)));
+        drop(Arc::make_mut(&mut view.state).write_change(change, WallTime(2)));
         let failing =
             |now| service(&view, &web_key(), &service_record(None), WallTime(now)).failing;
         assert_eq!((failing(6_000), failing(6_001)), (1, 0));
@@ -305,7 +305,7 @@ mod tests {
         let service = service_record(image("sha256:new"));
         let mut view = view(&[("a", NodeState::Alive, None)]);
         let state = Arc::make_mut(&mut view.state);
-        drop(state.write(Change::Service(web_key(), Some(Arc::new(service))), WallTime(2)));
+        drop(state.write_change(Change::Service(web_key(), Some(Arc::new(service))), WallTime(2)));
         let outdated = |revision, desired_image| {
             let record =
                 ContainerRecord { desired_image, ..pending_container(TemplateHash(revision)) };

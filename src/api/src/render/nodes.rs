@@ -188,9 +188,9 @@ pub(crate) mod tests {
             };
             let id = NodeId(u128::from(number));
             let change = Change::Node(id, Some(Arc::new(record)));
-            let _ = cluster_state.write(change, WallTime(number));
+            let _ = cluster_state.write_change(change, WallTime(number));
         }
-        NodeView {
+        NodeView::from(fizz_node::BaseView {
             me: NodeId(1),
             state: Arc::new(cluster_state),
             projects: BTreeMap::new(),
@@ -206,7 +206,7 @@ pub(crate) mod tests {
             volume_tasks: vec![],
             services_on_one_node: BTreeMap::new(),
             groups: vec![],
-        }
+        })
     }
 
     fn admitted_with(token: u64, uses: u16) -> Option<Admission> {

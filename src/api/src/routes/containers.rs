@@ -189,7 +189,7 @@ pub(super) async fn wait_for_exit(
     id: ContainerId,
     mut events: EventSubscription,
 ) -> ApiResult<i64> {
-    let mut views = app.backend.view.clone();
+    let mut views = app.backend.views.subscribe();
     let id_text = id.to_string();
     loop {
         let view = views.borrow_and_update().clone();

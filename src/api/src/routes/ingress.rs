@@ -19,7 +19,7 @@ pub(super) async fn list(
     headers: HeaderMap,
 ) -> ApiResult<(HeaderMap, Json<Vec<wire::NodeIngress>>)> {
     if scope == Scope::Node {
-        awaited_writes::wait(app.backend.view.clone(), &headers).await;
+        awaited_writes::wait(app.backend.views.subscribe(), &headers).await;
     }
     let view = app.backend.view();
     // Other nodes are told to wait for the gossip about the replicas. A node that does not know a replica yet would

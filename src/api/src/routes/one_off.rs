@@ -83,7 +83,7 @@ pub(super) async fn run(
 
 /// Waits until this node has the record of a container that another node created, as the client will attach to it here.
 async fn wait_for_record(app: &App, created: &wire::Created) {
-    let mut view = app.backend.view.clone();
+    let mut view = app.backend.views.subscribe();
     let has_record = view.wait_for(|view| lookup::container(view, &created.container).is_ok());
     // After the timeout, the client may get the error that there is no such container.
     let _ = timeout(RECORD_TIMEOUT, has_record).await;

@@ -202,7 +202,7 @@ pub(super) async fn attach(
 
 /// Waits until the runtime has created a container, which may include pulling its image.
 async fn wait_until_created(app: &App, text: &str) -> ApiResult<(Arc<ContainerRecord>, RuntimeId)> {
-    let mut views = app.backend.view.clone();
+    let mut views = app.backend.views.subscribe();
     let id = lookup::container(&app.backend.view(), text)?.id.to_string();
     loop {
         let view = views.borrow_and_update().clone();

@@ -86,7 +86,7 @@ impl TokenInUse {
     /// Waits until the token expires or is revoked.
     pub(crate) async fn wait_until_invalid(&self, backend: &DaemonHandle) {
         let mut token_updates = self.0.subscribe();
-        let mut views = backend.view.clone();
+        let mut views = backend.views.subscribe();
         loop {
             let token = token_updates.borrow_and_update().clone();
             let Some((name, id)) = token else {

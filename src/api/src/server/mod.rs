@@ -71,26 +71,6 @@ Content-Type: application/problem+json\r\nConnection: close\r\nContent-Length: 1
 static DOCUMENT: LazyLock<String> =
     LazyLock::new(|| table::document(routes::table()).to_json().unwrap_or_default());
 
-/// Serves until `shutdown` resolves, and then lets requests in flight finish within [`Limits::shutdown_timeout`].
-/// Streams of events end at once, and other streams end with an error.
-pub async fn serve(
-    listener: Arc<UnixListener>,
-    members: mpsc::Receiver<(MemberStream, NodeId)>,
-    clients: mpsc::Receiver<RemoteClient>,
-    backend: DaemonHandle,
-    limits: Limits,
-    shutdown: impl Future<Output = ()>,
-) {
-    serve_with_delivery(
-        Listeners { socket: listener, members, clients },
-        backend,
-        None,
-        limits,
-        shutdown,
-    )
-    .await;
-}
-
 /// Where connections come from.
 pub struct Listeners {
     /// Local clients.
@@ -101,8 +81,10 @@ pub struct Listeners {
     pub clients: mpsc::Receiver<RemoteClient>,
 }
 
-/// Like [`serve`], with the routes that reach repositories and registries.
-pub async fn serve_with_delivery(
+/// Serves until `shutdown` resolves, and then lets requests in flight finish within [`Limits::shutdown_timeout`].
+/// Streams of events end at once, and other streams end with an error.
+/// Without `delivery`, the routes that reach repositories and registries refuse.
+pub async fn serve(
     Listeners { socket: listener, mut members, mut clients }: Listeners,
     backend: DaemonHandle,
     delivery: Option<Arc<dyn Delivery>>,

@@ -78,7 +78,7 @@ struct StreamedContainer {
 
 impl<S: ContainerStreamSource> MergedStreams<S> {
     pub(crate) fn new(app: &App, filter: Filter, source: S) -> Self {
-        let mut views = app.backend.view.clone();
+        let mut views = app.backend.views.subscribe();
         let view = Arc::clone(&views.borrow_and_update());
         let mut reopen_interval = interval(REOPEN_INTERVAL);
         reopen_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -136,7 +136,7 @@ mod tests {
         let mut state = ClusterState::new(WriterId(1));
         let ci: GrantName = "ci".parse().unwrap();
         let record = Arc::new(grant(AccessRole::Read, "*"));
-        drop(state.write(Change::Grant(ci.clone(), Some(record)), WallTime(1)));
+        drop(state.write_change(Change::Grant(ci.clone(), Some(record)), WallTime(1)));
         let find = |state: &ClusterState, token: &AccessToken, now| {
             find_grant(state, AUTHORITY, token, WallTime(now)).map(|(name, _)| name.clone())
         };
@@ -148,7 +148,7 @@ mod tests {
         let mut other_clusters = token(1, 1);
         other_clusters.authority = CaFingerprint([2; 16]);
         assert_eq!(find(&state, &other_clusters, 99), Err(InvalidToken::OtherCluster));
-        drop(state.write(Change::Grant(ci, None), WallTime(2)));
+        drop(state.write_change(Change::Grant(ci, None), WallTime(2)));
         assert_eq!(find(&state, &token(1, 1), 99), Err(InvalidToken::Revoked));
     }
 

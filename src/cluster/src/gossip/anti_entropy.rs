@@ -93,7 +93,7 @@ impl Gossip {
         let mut is_incomplete = false;
         let mut undelivered = UndeliveredWrites::default();
         for bytes in &output.writes {
-            let decoded = state.decode_write(bytes);
+            let decoded = state.decode_readable_write(bytes);
             match decoded.map(|write| self.receive_write(write, state, now)) {
                 Ok(DeliveryOutcome::Applied) => {}
                 Ok(DeliveryOutcome::HeldBack(write)) => undelivered.held_back_writes.push(write),

@@ -55,7 +55,7 @@ impl Gossip {
         if writes.is_empty() {
             return true;
         }
-        let (update, has_applied_all) = Arc::make_mut(state).apply_all(writes, now.wall);
+        let (update, has_applied_all) = Arc::make_mut(state).apply_writes(writes, now.wall);
         self.state_updated(update, now);
         has_applied_all
     }
@@ -186,7 +186,7 @@ impl Gossip {
             Some(Fetched::Full(inventory)) if fetch.is_rejoin => {
                 self.note_caught_up(peer);
                 let update = Arc::make_mut(state).join_cluster(&inventory, now.wall);
-                let writes = update.writes().to_vec();
+                let writes = update.new_writes().to_vec();
                 self.state_updated(update, now);
                 self.become_ready();
                 self.broadcast_writes(&writes, state.encoding_version());

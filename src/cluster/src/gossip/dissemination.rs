@@ -45,7 +45,7 @@ impl Gossip {
             self.start_fetch(sender, now);
         }
         for bytes in &payload.writes {
-            if let Ok(write) = state.decode_write(bytes) {
+            if let Ok(write) = state.decode_readable_write(bytes) {
                 self.receive_write(write, state, now);
             }
         }

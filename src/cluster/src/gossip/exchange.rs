@@ -321,7 +321,7 @@ fn packets_for_peer(
     let mut free_bytes = LISTS_BYTES_MAX - versions_bytes;
     let mut total_bytes = 0;
     let encoding_version = state.encoding_version_for(exchange_id.peer);
-    for write in state.delta_since(peer_vector) {
+    for write in state.writes_since(peer_vector) {
         let Ok(bytes) = encode_write_in(&write, encoding_version) else { return use_stream() };
         total_bytes += bytes.len();
         if bytes.len() > WRITE_BYTES_MAX || total_bytes > DELTA_BYTES_MAX {

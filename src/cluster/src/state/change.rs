@@ -156,19 +156,7 @@ impl Change {
     /// The project of a change that may be part of a deployment.
     #[must_use]
     pub fn project(&self) -> Option<&ProjectName> {
-        match self.changed_record()? {
-            ChangedRecord::Project(name) => Some(name),
-            ChangedRecord::Secret(path) => path.project(),
-            ChangedRecord::Revision(key) => Some(&key.project),
-            ChangedRecord::Node(_)
-            | ChangedRecord::Container(_)
-            | ChangedRecord::Address(_)
-            | ChangedRecord::Upgrade
-            | ChangedRecord::Grant(_)
-            | ChangedRecord::Certificate(_)
-            | ChangedRecord::Volume(_)
-            | ChangedRecord::Data(_) => None,
-        }
+        self.changed_record()?.project()
     }
 }
 
@@ -197,4 +185,23 @@ pub enum ChangedRecord<'a> {
     Volume(&'a str),
     /// The record of a volume or path on a node.
     Data(&'a DataKey),
+}
+
+impl<'a> ChangedRecord<'a> {
+    /// Its project, if it may be part of a deployment.
+    pub(super) fn project(self) -> Option<&'a ProjectName> {
+        match self {
+            Self::Project(name) => Some(name),
+            Self::Secret(path) => path.project(),
+            Self::Revision(key) => Some(&key.project),
+            Self::Node(_)
+            | Self::Container(_)
+            | Self::Address(_)
+            | Self::Upgrade
+            | Self::Grant(_)
+            | Self::Certificate(_)
+            | Self::Volume(_)
+            | Self::Data(_) => None,
+        }
+    }
 }

@@ -80,13 +80,15 @@ impl ClusterState {
 
     /// Writes a change. It supersedes all writes of the key that this state has. The update must be durable before the
     /// write is sent to others.
-    pub fn write(&mut self, change: Change, now: WallTime) -> StateUpdate {
-        self.write_batch(vec![change], now)
+    #[doc(hidden)]
+    pub fn write_change(&mut self, change: Change, now: WallTime) -> StateUpdate {
+        self.write_changes(vec![change], now)
     }
 
     /// Writes several changes as one update, with one stamp. If two batches are written concurrently, the same batch
     /// wins on all keys that both change.
-    pub fn write_batch(&mut self, changes: Vec<Change>, now: WallTime) -> StateUpdate {
+    #[doc(hidden)]
+    pub fn write_changes(&mut self, changes: Vec<Change>, now: WallTime) -> StateUpdate {
         let mut update = self.new_update();
         self.write_into(changes, now, &mut update);
         update
@@ -94,8 +96,9 @@ impl ClusterState {
 
     /// Writes a change that this node has computed from the current value of the key, such as a status. Its stamp is
     /// just after that of the value, so that concurrent writes of others win. Without a current value it is like
-    /// [`write`](Self::write).
-    pub fn write_low_priority(&mut self, change: Change, now: WallTime) -> StateUpdate {
+    /// [`Self::write_change`].
+    #[doc(hidden)]
+    pub fn write_derived_change(&mut self, change: Change, now: WallTime) -> StateUpdate {
         let mut update = self.new_update();
         let current = self.collections.latest_write(&change.key()).map(|write| write.stamp);
         let next =
@@ -140,11 +143,12 @@ impl ClusterState {
     }
 
     /// Applies a write of a peer. Writes may arrive in any order.
-    pub fn apply(&mut self, write: Write, now: WallTime) -> ApplyOutcome {
+    #[doc(hidden)]
+    pub fn apply_write(&mut self, write: Write, now: WallTime) -> ApplyOutcome {
         if self.context.has_seen(write.dot) {
             return ApplyOutcome::AlreadySeen;
         }
-        match self.apply_all(vec![write], now) {
+        match self.apply_writes(vec![write], now) {
             (update, true) => ApplyOutcome::Applied(update),
             (_, false) => ApplyOutcome::Dropped,
         }
@@ -152,7 +156,8 @@ impl ClusterState {
 
     /// Applies writes of peers as one update. Also returns whether all were applied, and none was
     /// [dropped](ApplyOutcome::Dropped).
-    pub fn apply_all(&mut self, writes: Vec<Write>, now: WallTime) -> (StateUpdate, bool) {
+    #[doc(hidden)]
+    pub fn apply_writes(&mut self, writes: Vec<Write>, now: WallTime) -> (StateUpdate, bool) {
         let mut update = self.new_update();
         let mut all_applied = true;
         let mut writers = BTreeSet::new();

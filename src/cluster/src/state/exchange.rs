@@ -89,7 +89,8 @@ impl ClusterState {
     /// The delta for a peer with this version vector: all live writes that it has not seen, sorted by writer and
     /// number. Any part of it may be applied. Once all of it is applied, the peer may [`join`](Self::join) the version
     /// vector of this state.
-    pub fn delta_since<'a>(&'a self, peer: &'a VersionVector) -> impl Iterator<Item = Write> + 'a {
+    #[doc(hidden)]
+    pub fn writes_since<'a>(&'a self, peer: &'a VersionVector) -> impl Iterator<Item = Write> + 'a {
         self.context
             .live_writes_since(peer)
             .filter_map(|(dot, record_key)| self.write_at(dot, record_key))
@@ -202,7 +203,8 @@ impl ClusterState {
     /// The latest values of the keys with a live write that arrived out of order, from a writer that is no member. If
     /// the missing writes do not arrive, they must be written again, as no version vector would ever cover them.
     #[must_use]
-    pub fn orphaned_changes(&self) -> Vec<Change> {
+    #[doc(hidden)]
+    pub fn changes_of_orphans(&self) -> Vec<Change> {
         let out_of_order = self.context.live_writes_since(self.version_vector());
         let orphaned = out_of_order.filter(|(dot, _)| !self.is_known_writer(dot.writer));
         let record_keys: BTreeSet<&RecordKey> =

@@ -34,6 +34,8 @@ mod unreadable_writes;
 mod or_set;
 mod encoding_version;
 mod records;
+pub mod released;
+mod released_forms;
 mod standby;
 mod update;
 #[cfg(test)]

@@ -56,7 +56,8 @@ impl UnreadableWrites {
 
 impl ClusterState {
     /// Decodes a write, if it is in an encoding version that this member reads.
-    pub fn decode_write(&self, bytes: &[u8]) -> Result<Write, CodecError> {
+    #[doc(hidden)]
+    pub fn decode_readable_write(&self, bytes: &[u8]) -> Result<Write, CodecError> {
         decode_write_up_to(bytes, self.encoding_version_max())
     }
 }

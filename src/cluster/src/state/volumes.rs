@@ -47,13 +47,13 @@ mod tests {
         };
         let mut states = [1, 2, 3].map(|writer| ClusterState::new(WriterId(writer)));
         let updates = [
-            states[0].write(change(Some(1), 1), WallTime(10)),
-            states[1].write(change(Some(2), 0), WallTime(20)),
-            states[2].write(change(None, 0), WallTime(30)),
+            states[0].write_change(change(Some(1), 1), WallTime(10)),
+            states[1].write_change(change(Some(2), 0), WallTime(20)),
+            states[2].write_change(change(None, 0), WallTime(30)),
         ];
         for state in &mut states {
-            for write in updates.iter().flat_map(|update| update.writes()) {
-                drop(state.apply(write.clone(), WallTime(40)));
+            for write in updates.iter().flat_map(|update| update.new_writes()) {
+                drop(state.apply_write(write.clone(), WallTime(40)));
             }
             assert_eq!(state.volume("data").unwrap().owner, NodeId(1));
             assert_eq!(state.volumes().count(), 1);

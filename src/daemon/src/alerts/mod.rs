@@ -173,7 +173,6 @@ impl AlertManager {
     fn assess(&self, view: &NodeView, facts: &LocalFacts, now: WallTime) -> Assessment {
         let mut evidence = self.evidence.lock();
         evidence.record_tasks(self.activities.states());
-        evidence.record_missing_replicas(self.node.missing_replicas.borrow().clone());
         evidence.record_gateway(self.federation.gateway());
         for (id, count) in evidence.advance(view, now) {
             let Some(container) = view.state.container(id) else { continue };

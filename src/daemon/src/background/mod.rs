@@ -115,8 +115,7 @@ impl Background {
         let shutdown = tasks.stopping().cancelled_owned();
         let listeners = Listeners { socket, members: member_streams, clients };
         let for_api = Some(Arc::clone(&delivery) as _);
-        let api =
-            api::serve_with_delivery(listeners, self.backend, for_api, Limits::default(), shutdown);
+        let api = api::serve(listeners, self.backend, for_api, Limits::default(), shutdown);
         run.graceful("api", None, |_| api);
 
         // A new binary that an upgrade is still testing changes no data, and contacts nobody outside the cluster.

@@ -87,7 +87,7 @@ pub(crate) fn restore(
         batches.extend(revision_batches(current)?);
     }
     let mut state = ClusterState::new(restorer.writer);
-    Ok(batches.into_iter().map(|changes| state.write_batch(changes, restorer.now)).collect())
+    Ok(batches.into_iter().map(|changes| state.write_changes(changes, restorer.now)).collect())
 }
 
 /// The records of the restoring node and of the backup's other nodes. The others are recorded as having left, which

@@ -160,7 +160,7 @@ fn cluster(vault: &Vault) -> ClusterState {
     changes.extend((1..=3).map(revision));
     changes.extend(super::sources::restore(&sources(false), vault).unwrap());
     let mut state = ClusterState::new(WriterId(1));
-    drop(state.write_batch(changes, NOW));
+    drop(state.write_changes(changes, NOW));
     state
 }
 
@@ -345,11 +345,11 @@ fn a_backup_restores_exactly_the_kinds_of_records_that_are_declared_as_in_backup
         Change::Volume("v".into(), Some(Arc::new(VolumeRecord::new(NodeId(1), NOW)))),
         Change::IpAllocation(allocation, Some(Arc::new(()))),
     ];
-    drop(state.write_batch(changes, NOW));
+    drop(state.write_changes(changes, NOW));
     let restored = restore_state(&create_backup(&state, &vault), &vault, 50, "kitchen");
     let nothing = VersionVector::default();
     let found: BTreeSet<_> =
-        restored.delta_since(&nothing).map(|write| write.change.key().collection()).collect();
+        restored.writes_since(&nothing).map(|write| write.change.key().collection()).collect();
     let declared = Collection::ALL.iter().copied().filter(|collection| collection.is_in_backups());
     assert_eq!(
         found,
@@ -433,7 +433,7 @@ fn all_used_data_is_lost_in_a_restored_cluster() {
             Some(Arc::new(record.clone())),
         )
     });
-    drop(state.write_batch(changes.into(), NOW));
+    drop(state.write_changes(changes.into(), NOW));
     let backup = create_backup(&state, &vault);
     // On another machine with the name of node 1, and on node 1 itself.
     for (id, loss) in [(50, DataLoss::NodeRemoved), (1, DataLoss::Missing)] {

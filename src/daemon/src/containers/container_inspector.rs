@@ -14,7 +14,7 @@ use fizz_model::{
     Device, ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState, is_path,
     spec::{HealthSpec, ProjectSpec, is_node_local_volume},
 };
-use fizz_node::{NodeInventory, NodeView, Observation, RuntimeRequest};
+use fizz_node::{Event, NodeInventory, NodeView, Observation, RuntimeRequest};
 use fizz_runtime::{Flavour, Runtime, RuntimeError, VolumeInfo, is_anonymous_volume, labels};
 use fizz_scheduler::{NodeDevices, TakenPortOrName, local_image_key};
 use futures_util::{StreamExt, stream};
@@ -27,7 +27,7 @@ use super::{creations::Creations, devices::DeviceDiscovery, sandbox, taken_ports
 use crate::{
     config::Config,
     data::data_paths::{self, PathStatus},
-    node_handle::{ContainerRequest, NodeHandle},
+    node_handle::NodeHandle,
 };
 
 /// The number of images whose health checks are cached. The cache never expires, as an image's id is the hash of its
@@ -47,7 +47,7 @@ const STOP_STATUSES: [i64; 3] = [0, 137, 143];
 pub(crate) struct ContainerInspector {
     runtime: Arc<dyn Runtime>,
     view: watch::Receiver<Arc<NodeView>>,
-    runtime_requests: mpsc::Sender<ContainerRequest>,
+    events: mpsc::Sender<Event>,
     devices: DeviceDiscovery,
     /// The last status of the advertised paths. It is kept because the node no longer advertises those on network file
     /// systems.
@@ -65,7 +65,7 @@ impl ContainerInspector {
         Self {
             runtime,
             view: node.views.clone(),
-            runtime_requests: node.runtime_requests.clone(),
+            events: node.events.clone(),
             devices: DeviceDiscovery::new(config.devices.clone()),
             path_status: Mutex::default(),
             image_presence: Mutex::default(),
@@ -100,7 +100,7 @@ impl ContainerInspector {
     async fn report_request(&self, container: &ObservedContainer) -> Result<(), RuntimeError> {
         if let Some(request) = self.find_request(container).await? {
             // The node no longer receives this when the daemon stops.
-            let _ = self.runtime_requests.send((container.container, request)).await;
+            drop(self.events.send(Event::RuntimeRequested(container.container, request)).await);
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::{
 use fizz_api::{DaemonHandle, Deployer};
 use fizz_cluster::state::{Change, ClusterState, SOURCES, SecretPath, SourceSecret};
 use fizz_model::{ProjectName, WallTime, git::GitUrl};
-use fizz_node::{RecordRequest, Refusal, Request};
+use fizz_node::{RecordCheck, RecordRequest, Refusal, Request};
 use fizz_registry::Store;
 use fizz_runtime::{DigestCache, Runtime};
 use tokio::sync::{Notify, Semaphore};
@@ -75,7 +75,8 @@ impl Delivery {
 
     /// Writes or removes a record that only duties change. They try again if it is refused.
     pub(super) async fn write(&self, change: Change) {
-        let request = RecordRequest { change, feature: SOURCES, check: require_repository };
+        let check = RecordCheck::custom(require_repository);
+        let request = RecordRequest { change, feature: SOURCES, check };
         if let Err(error) = self.node.request(Request::Record(Box::new(request))).await {
             tracing::warn!(%error, "can't record the result of a check");
         }

@@ -198,7 +198,7 @@ async fn receive_state(
             SyncStep::Ended(fetched) => break fetched,
             SyncStep::Refused(why) => return Err(why),
         };
-        let (update, has_applied_all) = state.apply_all(writes, now);
+        let (update, has_applied_all) = state.apply_writes(writes, now);
         updates.push(update);
         has_dropped_writes |= !has_applied_all;
     };

@@ -93,7 +93,7 @@ pub(super) async fn send_state(
     let mut batch = vec![];
     let mut bytes = 0;
     let encoding_version = state.encoding_version_for(peer);
-    for write in state.delta_since(seen) {
+    for write in state.writes_since(seen) {
         let write = encode_write_in(&write, encoding_version).map_err(|error| error.to_string())?;
         bytes += write.len();
         batch.push(write);

@@ -301,7 +301,7 @@ mod tests {
         let (store, mut state) = Store::open(&scratch.0, None).unwrap();
         let mut update = || {
             let path = SecretPath::Registry("example.com".to_owned());
-            vec![state.write(Change::Secret(path, None), WallTime(1))]
+            vec![state.write_change(Change::Secret(path, None), WallTime(1))]
         };
         let store = Arc::new(store);
         let mut commits = Commits::new(Arc::clone(&store), Arc::new(Metrics::new()));
@@ -351,7 +351,7 @@ mod tests {
         commits.wait_for_commit().await.unwrap();
         assert!(commits.outage_reason().is_none() && commits.read_only_reason().is_some());
         let path = SecretPath::Registry("example.com".to_owned());
-        commits.persist(vec![state.write(Change::Secret(path, None), WallTime(1))]);
+        commits.persist(vec![state.write_change(Change::Secret(path, None), WallTime(1))]);
         assert_eq!(commits.defer('a'), None, "actions are deferred again");
         commits.start_commit();
         assert_eq!(commits.wait_for_commit().await.unwrap(), 1);

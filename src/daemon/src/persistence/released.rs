@@ -133,7 +133,7 @@ async fn messages_of_the_first_release_bring_a_new_node_all_that_it_has() {
         let chunk = next_message::<SyncResponse>(&mut stream).await.decode().unwrap();
         let SyncStep::Writes(writes, ..) = chunk else { panic!("some writes are missing") };
         for write in writes {
-            assert!(matches!(state.apply(write, WallTime(1)), ApplyOutcome::Applied(_)));
+            assert!(matches!(state.apply_write(write, WallTime(1)), ApplyOutcome::Applied(_)));
         }
     }
     let end = next_message::<SyncResponse>(&mut stream).await.decode().unwrap();

@@ -383,7 +383,8 @@ mod tests {
     fn write_secrets(scratch: &Scratch) -> ClusterState {
         let (store, mut state) = Store::open(&scratch.0, Some("home")).unwrap();
         for byte in 0..50 {
-            let update = state.write(secret(&format!("key{}", byte % 20), byte), WallTime(7));
+            let update =
+                state.write_change(secret(&format!("key{}", byte % 20), byte), WallTime(7));
             store.commit(&[update]).unwrap();
         }
         state
@@ -437,9 +438,9 @@ mod tests {
     fn commits_succeed_again_once_a_full_disk_has_space() {
         let disk = SmallDisk::new();
         let (store, mut state) = Store::open(&disk.0.0, None).unwrap();
-        store.commit(&[state.write(secret("a", 1), WallTime(7))]).unwrap();
+        store.commit(&[state.write_change(secret("a", 1), WallTime(7))]).unwrap();
         let filler = disk.fill();
-        let updates = [state.write(large_secret(2), WallTime(8))];
+        let updates = [state.write_change(large_secret(2), WallTime(8))];
         for _ in 0..2 {
             let error = store.commit(&updates).unwrap_err().to_string();
             assert!(error.contains("No space left on device"), "{error}");
@@ -455,13 +456,13 @@ mod tests {
     fn a_read_only_store_is_readable_and_becomes_writable_again() {
         let disk = SmallDisk::new();
         let (store, mut state) = Store::open(&disk.0.0, None).unwrap();
-        store.commit(&[state.write(secret("a", 1), WallTime(7))]).unwrap();
+        store.commit(&[state.write_change(secret("a", 1), WallTime(7))]).unwrap();
         drop(store);
         disk.set_read_only(true);
         let (store, reopened_state) = Store::open(&disk.0.0, None).unwrap();
         assert_eq!(reopened_state, state);
         let incarnation = store.next_incarnation(WallTime(5_999)).unwrap();
-        let updates = [state.write(secret("b", 2), WallTime(8))];
+        let updates = [state.write_change(secret("b", 2), WallTime(8))];
         let error = store.commit(&updates).unwrap_err().to_string();
         assert!(error.contains("Read-only file system"), "{error}");
         disk.set_read_only(false);

@@ -167,6 +167,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
         ) => store.enqueue_service_of(*container),
         Event::TornDown(project, _) => store.work_queue.enqueue(project),
         Event::Requested(..)
+        | Event::RuntimeRequested(..)
         | Event::OperationProgressed(..)
         | Event::NodeInventory(_)
         | Event::DataReported(_)

@@ -10,8 +10,15 @@ use crate::{Now, store::Store};
 
 impl ContainerAgent {
     /// Notes a request, which takes effect with the next observation of the container.
-    pub(crate) fn note_runtime_request(&mut self, id: ContainerId, request: RuntimeRequest) {
-        self.containers.entry(id).runtime_request = Some(request);
+    pub(crate) fn runtime_requested(
+        &mut self,
+        store: &Store,
+        id: ContainerId,
+        request: RuntimeRequest,
+    ) {
+        if store.state.container(id).is_some_and(|it| it.node == store.me) {
+            self.containers.entry(id).runtime_request = Some(request);
+        }
     }
 
     /// Whether an end that this node has not asked for was another tool's request. A machine that shuts down stops its

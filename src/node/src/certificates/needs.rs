@@ -19,7 +19,7 @@ use fizz_cluster::{
 use fizz_model::{HostName, Millis, NodeId, ServiceKey, WallTime};
 use fizz_scheduler::Turn;
 
-use crate::{ClusterView, NodeView, dns::provider_of};
+use crate::{BaseView, ClusterView, dns::provider_of};
 
 /// How long a claim to an order lasts.
 pub const ORDER_TIME_MAX: Millis = Millis::from_secs(300);
@@ -153,7 +153,7 @@ pub(super) fn is_order_due(
         })
 }
 
-impl NodeView {
+impl BaseView {
     /// The hosts that routes and the published console serve by HTTPS.
     #[must_use]
     pub fn certificate_needs(&self, now: WallTime) -> BTreeMap<HostName, HttpsHost> {

@@ -8,9 +8,9 @@ use fizz_model::{
 };
 
 use super::replica_volumes::replicas_with_volume;
-use crate::NodeView;
+use crate::BaseView;
 
-impl NodeView {
+impl BaseView {
     /// The deployed services that mount each named volume, by its name. An init container counts as its service.
     #[must_use]
     pub fn volume_users(&self) -> BTreeMap<String, BTreeSet<ServiceKey>> {

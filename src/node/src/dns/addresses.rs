@@ -8,7 +8,7 @@ use fizz_model::{
     parse_public_addresses,
 };
 
-use crate::NodeView;
+use crate::BaseView;
 
 /// How long a node must be alive without interruption before the records name it again.
 const STABLE_TIME: Millis = Millis::from_secs(60);
@@ -46,7 +46,7 @@ pub fn addresses_of(node: &NodeRecord, targets: &DnsTargets) -> Vec<IpAddr> {
 
 /// The addresses that the records should name. `published` are those that they name now.
 pub(super) fn choose(
-    view: &NodeView,
+    view: &BaseView,
     targets: &DnsTargets,
     published: &BTreeSet<IpAddr>,
     now: WallTime,
@@ -76,7 +76,7 @@ pub(super) fn choose(
 }
 
 /// The first records of a zone wait for no node.
-fn is_stable(view: &NodeView, node: NodeId, must_wait: bool, now: WallTime) -> bool {
+fn is_stable(view: &BaseView, node: NodeId, must_wait: bool, now: WallTime) -> bool {
     if node == view.me {
         return true;
     }

@@ -12,7 +12,7 @@ use fizz_scheduler::Turn;
 use serde_json::Value;
 
 use super::addresses::{addresses_of, choose};
-use crate::{NodeView, request::dns::DesiredRecords};
+use crate::{BaseView, request::dns::DesiredRecords};
 
 /// How long resolvers may keep a record. Cloudflare and Hetzner accept no shorter time.
 pub const RECORD_TTL: Millis = Millis::from_secs(60);
@@ -29,7 +29,7 @@ pub struct DnsZone<'a> {
     pub provider: &'a DnsProviderRecord,
     /// What was last written to it.
     pub status: Option<&'a DnsStatusRecord>,
-    view: &'a NodeView,
+    view: &'a BaseView,
 }
 
 /// The state of a zone.
@@ -98,7 +98,7 @@ pub fn provider_of<'a>(
     containing.max_by_key(|(zone, _)| zone.as_str().len()).map(|(zone, it)| (zone, &**it))
 }
 
-impl NodeView {
+impl BaseView {
     /// All zones with a provider.
     #[doc(hidden)]
     pub fn dns_zones(&self) -> impl Iterator<Item = DnsZone<'_>> {
@@ -121,7 +121,7 @@ impl<'a> DnsZone<'a> {
     /// The records that it should have.
     #[must_use]
     pub fn desired(&self, now: WallTime) -> DesiredRecords {
-        let NodeView { state, projects, .. } = self.view;
+        let BaseView { state, projects, .. } = self.view;
         let routes = deployed_routes(projects);
         let hosts = routes.iter().filter_map(|deployed| deployed.route.host.as_ref());
         let hosts = hosts.chain(state.console().map(|console| &console.host));

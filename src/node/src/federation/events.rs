@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fizz_model::{NeighbourName, ServiceKey, WallTime, federation::ImportSource};
 
 use super::view::LinkState;
-use crate::{ApiEvent, EventSubject, NodeView};
+use crate::{ApiEvent, BaseView, EventSubject};
 
 /// The states of links and the sources of imports at one time.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct FederationSnapshot {
 impl FederationSnapshot {
     /// Those of a view.
     #[must_use]
-    pub fn new(view: &NodeView, now: WallTime) -> Self {
+    pub fn new(view: &BaseView, now: WallTime) -> Self {
         let sources = view
             .import_routes()
             .into_iter()

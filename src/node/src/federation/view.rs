@@ -8,7 +8,7 @@ use fizz_cluster::{
 };
 use fizz_model::{NeighbourName, NodeId, ServiceKey, WallTime};
 
-use crate::NodeView;
+use crate::BaseView;
 
 /// The state of the link to a neighbour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl LinkState {
     }
 }
 
-impl NodeView {
+impl BaseView {
     /// The nodes that should be gateways. A cluster without neighbours needs none.
     #[must_use]
     pub fn gateways(&self) -> Vec<NodeId> {

@@ -9,7 +9,7 @@ use fizz_cluster::state::{
 use fizz_model::NodeId;
 use fizz_scheduler::score;
 
-use crate::NodeView;
+use crate::BaseView;
 
 /// A floating address as one node sees it.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub enum FloatingState<'a> {
 impl FloatingState<'_> {
     /// The state in words.
     #[must_use]
-    pub fn describe(self, view: &NodeView) -> String {
+    pub fn describe(self, view: &BaseView) -> String {
         match self {
             Self::Held => "held".to_owned(),
             Self::Moving(node) => format!("moving to {}", view.name_of(node)),
@@ -79,7 +79,7 @@ pub fn is_deferring(state: &ClusterState, node: NodeId, address: IpAddr) -> bool
     claim.is_some_and(|claim| claim.stage.defers_connections())
 }
 
-impl NodeView {
+impl BaseView {
     /// A floating address, if the cluster has it.
     #[doc(hidden)]
     #[must_use]

@@ -15,3 +15,4 @@ pub use keeper::{
     Heard, KEEPER_LIFETIME, KEEPER_RENEWAL, KEEPER_RESTART_LIFETIME, Keeper, Surroundings,
 };
 pub use requests::{FLOATING_ADDRESSES, check_new_address};
+pub(crate) use requests::{check_addition, check_existence};

@@ -10,7 +10,7 @@ use fizz_cluster::state::{
 };
 use fizz_model::WallTime;
 
-use crate::{RecordRequest, Refusal};
+use crate::{RecordCheck, RecordRequest, Refusal};
 
 /// The records of floating addresses and their claims.
 pub const FLOATING_ADDRESSES: Feature = Feature {
@@ -23,36 +23,41 @@ const ADDRESSES_MAX: usize = 16;
 
 impl RecordRequest {
     /// Adds a floating address.
-    #[doc(hidden)]
     #[must_use]
     pub fn add_floating(address: IpAddr, record: FloatingRecord) -> Self {
         let change = Change::Floating(address, Some(Arc::new(record)));
-        Self { change, feature: FLOATING_ADDRESSES, check: check_addition }
+        Self { change, feature: FLOATING_ADDRESSES, check: RecordCheck::NewAddress }
     }
 
     /// Changes a floating address that exists. `None` removes it.
-    #[doc(hidden)]
     #[must_use]
     pub fn change_floating(address: IpAddr, record: Option<FloatingRecord>) -> Self {
         let change = Change::Floating(address, record.map(Arc::new));
-        Self { change, feature: FLOATING_ADDRESSES, check: check_existence }
+        Self { change, feature: FLOATING_ADDRESSES, check: RecordCheck::ExistingAddress }
     }
 
     /// Publishes a claim. `None` removes it.
-    #[doc(hidden)]
     #[must_use]
     pub fn claim(key: ClaimKey, claim: Option<ClaimRecord>) -> Self {
         let change = Change::Claim(key, claim.map(Arc::new));
-        Self { change, feature: FLOATING_ADDRESSES, check: |_, _, _| Ok(()) }
+        Self { change, feature: FLOATING_ADDRESSES, check: RecordCheck::None }
     }
 }
 
-fn check_addition(state: &ClusterState, change: &Change, _: WallTime) -> Result<(), Refusal> {
+pub(crate) fn check_addition(
+    state: &ClusterState,
+    change: &Change,
+    _: WallTime,
+) -> Result<(), Refusal> {
     let Change::Floating(address, Some(record)) = change else { return Ok(()) };
     check_new_address(state, *address, record)
 }
 
-fn check_existence(state: &ClusterState, change: &Change, _: WallTime) -> Result<(), Refusal> {
+pub(crate) fn check_existence(
+    state: &ClusterState,
+    change: &Change,
+    _: WallTime,
+) -> Result<(), Refusal> {
     let Change::Floating(address, _) = change else { return Ok(()) };
     match state.floating_addresses().get(address) {
         Some(_) => Ok(()),

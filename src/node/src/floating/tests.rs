@@ -295,7 +295,7 @@ fn special_addresses_and_those_of_nodes_are_refused() {
         NodeRecord::without_machine_facts("a".parse().unwrap(), NodeState::Alive, WallTime(0));
     node.address = Some("192.0.2.1:7946".parse().unwrap());
     let mut state = ClusterState::new(WriterId(1));
-    let write = |state: &mut ClusterState, change| drop(state.write(change, WallTime(1)));
+    let write = |state: &mut ClusterState, change| drop(state.write_change(change, WallTime(1)));
     let refusal = |state: &ClusterState, address: &str| {
         let result = check_new_address(state, address.parse().unwrap(), &<_>::default());
         result.err().map(|error| error.to_string()).unwrap_or_default()

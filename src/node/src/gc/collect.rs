@@ -50,7 +50,7 @@ impl GarbageCollector {
     /// writes before them may be lost, and then no version vector would ever include the later ones. So this node
     /// writes the current values of their keys again.
     fn rewrite_orphaned_writes(&mut self, store: &mut Store, now: Now) {
-        let orphans = store.state.orphaned_changes();
+        let orphans = store.state.changes_of_orphans();
         let ring_position = store.cluster.ring_position().unwrap_or_default();
         if self.timers.orphaned_writes.has_expired(
             !orphans.is_empty(),

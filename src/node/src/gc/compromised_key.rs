@@ -88,7 +88,7 @@ mod tests {
     fn is_exposed(epoch: Epoch, changes: Vec<Change>) -> bool {
         let mut state = ClusterState::new(WriterId(1));
         for change in changes {
-            assert!(!state.write(change, WallTime(1)).is_empty());
+            assert!(!state.write_change(change, WallTime(1)).is_empty());
         }
         is_key_exposed_to(&state, epoch, NODE)
     }

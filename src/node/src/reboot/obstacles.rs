@@ -6,7 +6,7 @@ use fizz_cluster::state::{ContainerRecord, MovePhase};
 use fizz_model::ContainerState;
 
 use crate::{
-    NodeView, Now,
+    BaseView, Now,
     data::volumes::colocated::{own_containers_of, volume_group},
     dns::{RECORD_TTL, addresses_of},
     floating::FloatingState,
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// A member that does not answer. Rebooting another one could cost the majority.
-pub(super) fn missing_node(view: &NodeView) -> Option<String> {
+pub(super) fn missing_node(view: &BaseView) -> Option<String> {
     let mut members = view.state.members().map(|(id, _)| id);
     let node = members.find(|id| view.unreachable_state(*id).is_some())?;
     Some(format!("node {} to answer", view.name_of(node)))
@@ -33,7 +33,7 @@ pub(super) fn moving_data(store: &Store) -> Option<String> {
 }
 
 /// Something that should leave this node, and has not.
-pub(super) fn undrained(store: &Store, view: &NodeView, now: Now) -> Option<String> {
+pub(super) fn undrained(store: &Store, view: &BaseView, now: Now) -> Option<String> {
     unmoved_data(store)
         .or_else(|| leaving_container(store, now))
         .or_else(|| held_address(view))
@@ -41,7 +41,7 @@ pub(super) fn undrained(store: &Store, view: &NodeView, now: Now) -> Option<Stri
 }
 
 /// A container that has not stopped yet.
-pub(super) fn running_container(store: &Store, view: &NodeView) -> Option<String> {
+pub(super) fn running_container(store: &Store, view: &BaseView) -> Option<String> {
     let container = own_containers(store).find(|it| it.state.is_up())?;
     let mut waits = view.groups.iter().flat_map(|group| &group.waits);
     Some(match waits.find(|wait| wait.container == container.id) {
@@ -93,7 +93,7 @@ fn leaving_container(store: &Store, now: Now) -> Option<String> {
 }
 
 /// A floating address that another node is to take, and that does not work there yet.
-fn held_address(view: &NodeView) -> Option<String> {
+fn held_address(view: &BaseView) -> Option<String> {
     let mut addresses = view.all_floating().filter(|it| it.claim(view.me).is_some());
     let floating = addresses.find(|it| {
         it.candidates().first().is_some_and(|first| *first != view.me)
@@ -103,7 +103,7 @@ fn held_address(view: &NodeView) -> Option<String> {
 }
 
 /// DNS records that still name this node, or that resolvers may still have.
-fn dns_records(view: &NodeView, now: Now) -> Option<String> {
+fn dns_records(view: &BaseView, now: Now) -> Option<String> {
     let me = view.state.nodes().get(&view.me)?;
     view.dns_zones().find_map(|zone| {
         let own = addresses_of(me, &zone.provider.targets);

@@ -3,7 +3,7 @@
 use fizz_cluster::state::{NodeRebootRecord, RebootRecord, RebootStage};
 use fizz_model::{NodeId, WallTime};
 
-use crate::NodeView;
+use crate::BaseView;
 
 /// The state of a rolling reboot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum RebootState {
     Finished,
 }
 
-impl NodeView {
+impl BaseView {
     /// A node's progress in a reboot, once it has begun.
     #[doc(hidden)]
     #[must_use]

@@ -7,7 +7,7 @@ use fizz_model::WallTime;
 
 use super::{RebootState, stages::step};
 use crate::{
-    NodeView, Now, Refusal, Response, UpgradeBlocker, UpgradeStep, request::reboot::RebootRequest,
+    BaseView, Now, Refusal, Response, UpgradeBlocker, UpgradeStep, request::reboot::RebootRequest,
     store::Store,
 };
 
@@ -15,7 +15,7 @@ use crate::{
 pub(crate) fn change_reboot(
     store: &mut Store,
     request: RebootRequest,
-    view: &NodeView,
+    view: &BaseView,
     now: Now,
 ) -> Result<Response, Refusal> {
     let current = store.state.reboot().cloned();
@@ -47,7 +47,7 @@ pub(crate) fn change_reboot(
     Ok(Response::Done)
 }
 
-fn check_start(view: &NodeView, now: Now) -> Result<(), Refusal> {
+fn check_start(view: &BaseView, now: Now) -> Result<(), Refusal> {
     let state = &view.state;
     state.supports(REBOOTS).map_err(|error| Refusal::Conflict(error.to_string()))?;
     let reason = if let Some(RebootState::Turn(node, _)) =

@@ -6,7 +6,7 @@ use fizz_cluster::state::{Availability, Change, NodeRebootRecord, RebootRecord, 
 use fizz_model::Millis;
 
 use super::{RebootState, obstacles};
-use crate::{NodeView, Now, RuntimeStatus, request::reboot::MachineReport, store::Store};
+use crate::{BaseView, Now, RuntimeStatus, request::reboot::MachineReport, store::Store};
 
 /// How long a node is back before it trusts the status. Until then its containers may not have failed yet.
 const RECOVERY_TIME_MIN: Millis = Millis::from_secs(10);
@@ -25,7 +25,7 @@ enum Next {
 }
 
 /// Takes the next step, if it is this node's turn.
-pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, now: Now) {
+pub(super) fn step(store: &mut Store, view: &BaseView, report: MachineReport, now: Now) {
     let reboot = store.state.reboot().cloned();
     let own = store.state.node_reboots().get(&store.me).filter(|it| !it.stage.has_ended());
     let Some(mut progress) = own.map(|it| NodeRebootRecord::clone(it)) else {
@@ -73,7 +73,7 @@ pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, no
 
 fn begin(
     store: &mut Store,
-    view: &NodeView,
+    view: &BaseView,
     reboot: &RebootRecord,
     report: &MachineReport,
     now: Now,
@@ -101,7 +101,7 @@ fn begin(
 
 fn next(
     store: &Store,
-    view: &NodeView,
+    view: &BaseView,
     progress: &NodeRebootRecord,
     report: &MachineReport,
     now: Now,
@@ -150,7 +150,7 @@ fn next(
 }
 
 /// What this node waits for until it and the cluster are healthy.
-fn awaited_health(view: &NodeView, report: &MachineReport) -> Option<String> {
+fn awaited_health(view: &BaseView, report: &MachineReport) -> Option<String> {
     if let Some(missing) = obstacles::missing_node(view) {
         Some(missing)
     } else if view.runtime != RuntimeStatus::Up {

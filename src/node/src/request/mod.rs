@@ -6,6 +6,7 @@ pub(super) mod dns;
 pub(super) mod federation;
 pub(super) mod project;
 pub(super) mod reboot;
+pub(super) mod record;
 pub(super) mod source;
 pub(super) mod upgrade;
 pub(super) mod volume;
@@ -14,24 +15,21 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use fizz_cluster::{
     gossip::{Epoch, Key},
-    state::{
-        Admission, Availability, Change, ClusterState, Feature, GrantRecord, SealedSecret,
-        SecretPath, WriterId,
-    },
+    state::{Admission, Availability, Change, GrantRecord, SealedSecret, SecretPath, WriterId},
 };
 use fizz_model::{
     ContainerId, GrantName, NodeId, NodeName, ProjectName, SecretsLockId, ServiceKey, ServiceName,
-    WallTime,
 };
 use zeroize::Zeroizing;
 
 use super::{
     CertificateRequest, ChannelAction, ChannelRequest, DeployRequest, DownRequest,
-    FederationRequest, MigrateToOverlayRequest, Refusal, RollbackRequest, RolloutVerb,
-    RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
+    FederationRequest, MigrateToOverlayRequest, RollbackRequest, RolloutVerb, RotateSecretRequest,
+    RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
 };
 use dns::DnsRequest;
 use reboot::{MachineReport, RebootRequest};
+use record::RecordRequest;
 use source::SourceRequest;
 
 /// The id of a request, which the daemon assigns to match the response.
@@ -232,18 +230,6 @@ impl Request {
     pub fn is_user_change(&self) -> bool {
         self.rules().is_user_change
     }
-}
-
-/// The change of a record that users manage by its name, such as the grant of an access token.
-#[derive(Clone, Debug)]
-pub struct RecordRequest {
-    /// The record's key and its new value, or its removal.
-    pub change: Change,
-    /// The feature that all nodes must support before a value is written.
-    pub feature: Feature,
-    /// The rules of this kind of record, such as a limit on their number. The node calls it right before it writes, so
-    /// no other request can change the state in between.
-    pub check: fn(&ClusterState, &Change, WallTime) -> Result<(), Refusal>,
 }
 
 /// The admission of a node to the cluster.

@@ -93,7 +93,7 @@ impl VolumeRequest {
 }
 
 /// Work on local data. The node lists its tasks in its snapshot for readers, the
-/// [`NodeView`](crate::NodeView). The daemon runs each of them once while it is listed, and ends a copy
+/// [`BaseView`](crate::BaseView). The daemon runs each of them once while it is listed, and ends a copy
 /// that is no longer listed. A task may be repeated after a restart.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VolumeTask {

@@ -9,7 +9,7 @@ use fizz_model::{ContentHash, ProjectName, WallTime};
 use serde_json::json;
 
 use super::{Provenance, failures::BACKOFF_MAX, provenance::parse_fingerprint, variables_of};
-use crate::NodeView;
+use crate::BaseView;
 
 /// The source of a project.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +22,7 @@ pub struct Source<'a> {
     pub status: Option<&'a SourceStatusRecord>,
     /// The last poll of its repository.
     pub poll: Option<&'a PollRecord>,
-    pub(super) view: &'a NodeView,
+    pub(super) view: &'a BaseView,
 }
 
 /// The state of a source.
@@ -48,7 +48,7 @@ pub enum SourceState<'a> {
     Current,
 }
 
-impl NodeView {
+impl BaseView {
     /// The source of a project.
     #[doc(hidden)]
     #[must_use]

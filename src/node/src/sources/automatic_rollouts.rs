@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{failures::REASON_CHARS_MAX, provenance::read_key};
 use crate::{
-    NodeView, Now, Refusal, RollbackRequest,
+    BaseView, Now, Refusal, RollbackRequest,
     deployments::rollout::{RollbackData, roll_back},
     store::Store,
 };
@@ -47,7 +47,7 @@ impl AutomaticRollout {
     }
 
     /// Marks the model of a project's next version.
-    pub fn mark(view: &NodeView, project: &ProjectName, subject: String, model: &mut Value) {
+    pub fn mark(view: &BaseView, project: &ProjectName, subject: String, model: &mut Value) {
         let version = view.state.deployments().get(project).map(|it| it.version);
         let earlier_failure =
             view.failed_rollout(project).map(|it| (it.version, it.reason.clone()));
@@ -79,7 +79,7 @@ impl AutomaticRollout {
     }
 }
 
-impl NodeView {
+impl BaseView {
     /// The failure of a project's automatic rollout, until the project has another version or the rollout completes after all.
     #[doc(hidden)]
     #[must_use]

@@ -13,7 +13,7 @@ use fizz_model::{
 use serde_json::{Value, json};
 
 use super::{AutomaticRollout, next_failure, provenance::read_key};
-use crate::{DeployRequest, FieldError, NodeView};
+use crate::{BaseView, DeployRequest, FieldError};
 
 /// The key of a model under which each updated service has the image that its Compose file names.
 const ORIGINALS: &str = "x-updated-images";
@@ -37,7 +37,7 @@ pub struct FollowedImage<'a> {
     pub services: Vec<&'a ServiceSpec>,
     /// The most cautious of their settings.
     settings: AutoUpdateSpec,
-    view: &'a NodeView,
+    view: &'a BaseView,
 }
 
 /// A newer image, and what keeps it from being deployed now.
@@ -66,7 +66,7 @@ pub enum Hold<'a> {
     Schedule,
 }
 
-impl NodeView {
+impl BaseView {
     /// The images that services follow.
     #[doc(hidden)]
     #[must_use]
@@ -326,7 +326,7 @@ pub fn permanent_failure(before: Option<&Failures>, reason: &str, now: WallTime)
 /// Keeps the images that updates have deployed, as long as the Compose file names the same ones as before. Returns warnings
 /// about these, and about each service that does get an earlier version.
 pub fn keep_updated_images(
-    view: &NodeView,
+    view: &BaseView,
     project: &ProjectName,
     request: &mut DeployRequest,
 ) -> Vec<FieldError> {

@@ -9,7 +9,7 @@ use fizz_model::{
 };
 
 use super::image_updates::{digest_of, has_run};
-use crate::NodeView;
+use crate::BaseView;
 
 /// What the newest image of a series is compared with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct ImageComparison {
     pub platforms: BTreeSet<String>,
 }
 
-impl NodeView {
+impl BaseView {
     /// The platforms on which a service may run: the one that it names, or else those of all nodes.
     #[doc(hidden)]
     #[must_use]

@@ -6,9 +6,9 @@ use fizz_cluster::state::{Availability, Failures};
 use fizz_model::NodeId;
 use fizz_scheduler::score;
 
-use crate::NodeView;
+use crate::BaseView;
 
-impl NodeView {
+impl BaseView {
     /// Whether this node may deploy by itself. Exactly half of the nodes is enough, or a cluster of two could never deploy
     /// while one is dead.
     pub(super) fn may_deliver(&self) -> bool {

@@ -6,7 +6,7 @@ use fizz_cluster::state::{RevisionKey, RolloutFailure, Stage};
 use fizz_model::ProjectName;
 
 use super::AutomaticRollout;
-use crate::{NodeView, deployments::failed_versions::failed_template};
+use crate::{BaseView, deployments::failed_versions::failed_template};
 
 /// What has become of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum VersionResult {
     Replaced,
 }
 
-impl NodeView {
+impl BaseView {
     /// The results of a project's kept versions, oldest first.
     #[doc(hidden)]
     #[must_use]

@@ -8,7 +8,7 @@ use fizz_model::{HostName, git::GitUrl, spec::RouteTls};
 use serde_json::Value;
 
 use super::followers;
-use crate::NodeView;
+use crate::BaseView;
 
 /// The path of a repository's webhook.
 #[must_use]
@@ -19,7 +19,7 @@ pub fn webhook_path(url: &GitUrl) -> String {
     )
 }
 
-impl NodeView {
+impl BaseView {
     /// The hosts that accept a repository's webhook: that of the console, and those of the projects that follow it. They have
     /// certificates and DNS records already.
     #[doc(hidden)]

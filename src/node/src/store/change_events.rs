@@ -84,7 +84,7 @@ impl ReportedState {
     ) -> Vec<ApiEvent> {
         let mut api_events = vec![];
         let mut previous = None;
-        for record in update.changed_records() {
+        for record in update.affected_records() {
             // Each changed service names its project, so a large deployment repeats the same project many times.
             if previous.replace(record) == Some(record) {
                 continue;

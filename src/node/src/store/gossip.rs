@@ -135,7 +135,7 @@ impl Store {
         let mut containers = BTreeSet::new();
         let mut keys = BTreeSet::new();
         let mut have_locks_changed = false;
-        for record in update.changed_records() {
+        for record in update.affected_records() {
             match record {
                 ChangedRecord::Node(id) => drop(nodes.insert(id)),
                 ChangedRecord::Project(name) => drop(projects.insert(name.clone())),

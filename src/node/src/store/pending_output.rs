@@ -54,7 +54,7 @@ impl PendingOutput {
 
     /// Adds a state update, which the daemon makes durable.
     pub(crate) fn persist(&mut self, update: StateUpdate) {
-        self.write_count += update.writes().len().max(1);
+        self.write_count += update.new_writes().len().max(1);
         self.updates.push(update);
     }
 

@@ -36,10 +36,10 @@ impl Store {
         }
         if let Some(rehearsed) = &mut self.rehearsed {
             rehearsed.extend_from_slice(&changes);
-            return drop(self.state_mut().write_batch(changes, now.wall));
+            return drop(self.state_mut().write_changes(changes, now.wall));
         }
         let api_events = self.prepare_write(&changes);
-        let update = self.state_mut().write_batch(changes, now.wall);
+        let update = self.state_mut().write_changes(changes, now.wall);
         self.finish_write(update, api_events, now);
     }
 
@@ -50,7 +50,7 @@ impl Store {
             return self.write(change, now);
         }
         let api_events = self.prepare_write(std::slice::from_ref(&change));
-        let update = self.state_mut().write_low_priority(change, now.wall);
+        let update = self.state_mut().write_derived_change(change, now.wall);
         self.finish_write(update, api_events, now);
     }
 
@@ -94,7 +94,7 @@ impl Store {
     /// Handles an update of the state that this node has written: makes it durable, sends it to the other nodes by
     /// gossip, and publishes its API events.
     fn finish_write(&mut self, update: StateUpdate, api_events: Vec<ApiEvent>, now: Now) {
-        for write in update.writes() {
+        for write in update.new_writes() {
             if let Change::Container(id, _) = write.change {
                 self.update_cluster_container(id, now.monotonic);
             }
@@ -112,7 +112,7 @@ impl Store {
         ));
         self.pending_output.report(api_events);
         if self.cluster.is_joined() {
-            self.pending_output.queue_for_gossip(update.writes());
+            self.pending_output.queue_for_gossip(update.new_writes());
         }
         self.pending_output.persist(update);
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::harness::Harness;
 use crate::{
-    DeployRequest, RecordRequest, Request,
+    DeployRequest, RecordCheck, RecordRequest, Request,
     sources::{
         AutomaticRollout, Hold, SourceRequest, keep_updated_images, permanent_failure, record_image,
     },
@@ -140,7 +140,7 @@ fn check_tag(harness: &mut Harness, day: u64, tag: &str, digit: char, same: &str
         .request(Request::Record(Box::new(RecordRequest {
             change,
             feature: IMAGE_UPDATES,
-            check: |_, _, _| Ok(()),
+            check: RecordCheck::None,
         })))
         .unwrap();
 }

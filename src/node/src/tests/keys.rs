@@ -48,7 +48,7 @@ fn a_node_restored_from_a_backup_gets_the_current_key() {
     let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let mut state = ClusterState::new(WriterId(1));
     for (id, record) in [(ME, record("here", 1, 2)), (OTHER, record("there", 2, 2))] {
-        let update = state.write(Change::Node(id, Some(Arc::new(record))), now.wall);
+        let update = state.write_change(Change::Node(id, Some(Arc::new(record))), now.wall);
         assert!(!update.is_empty());
     }
     let config =
@@ -90,13 +90,13 @@ fn receive_with_key(epoch: u32) -> Reception {
     let address = "10.0.0.2:7946".parse().unwrap();
     let mut sender_state = ClusterState::new(WriterId(2));
     let change = Change::Node(new_node, Some(Arc::new(record("stranger", 3, 1))));
-    let update = sender_state.write(change, now.wall);
-    let writes = update.writes().iter().map(|write| encode_write(write).unwrap()).collect();
+    let update = sender_state.write_change(change, now.wall);
+    let writes = update.new_writes().iter().map(|write| encode_write(write).unwrap()).collect();
     let payload = BroadcastPayload { writes, ..BroadcastPayload::default() };
     let packet = Packet::Broadcast(BroadcastRange::empty(), payload).encode().unwrap();
     let mut state = ClusterState::new(WriterId(1));
     for (id, record) in [(ME, record("here", 1, 2)), (OTHER, record("there", 2, 1))] {
-        let _update = state.write(Change::Node(id, Some(Arc::new(record))), now.wall);
+        let _update = state.write_change(Change::Node(id, Some(Arc::new(record))), now.wall);
     }
     let config =
         ClusterConfig { keys: keyring(1..=2), incarnation: 2, config: Config::lan(), mesh: None };
@@ -123,7 +123,7 @@ fn secrets_get_the_newest_key_and_damaged_ones_stay_as_they_are() {
         Change::Secret(path("b"), Some(Arc::new(intact))),
     ];
     for change in changes {
-        assert!(!state.write(change, now.wall).is_empty());
+        assert!(!state.write_change(change, now.wall).is_empty());
     }
     let config =
         ClusterConfig { keys: keyring(1..=2), incarnation: 2, config: Config::lan(), mesh: None };
@@ -156,7 +156,7 @@ fn epoch_of_secret(other_epoch: u32) -> Option<Epoch> {
         Change::Node(OTHER, Some(Arc::new(record("there", 2, other_epoch)))),
         Change::Secret(path.clone(), Some(Arc::new(secrets::rewrap(keys, None, sealed("one"))))),
     ];
-    assert!(!state.write_batch(changes, now.wall).is_empty());
+    assert!(!state.write_changes(changes, now.wall).is_empty());
     let config =
         ClusterConfig { keys: keyring(1..=2), incarnation: 2, config: Config::lan(), mesh: None };
     let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
@@ -175,7 +175,7 @@ fn secrets_keep_their_key_until_another_member_has_the_new_one() {
 
 /// The epochs of the keys that a node has.
 fn epochs(node: &Node) -> Vec<u32> {
-    node.view().cluster.unwrap().keys.iter().map(|(epoch, _)| epoch.0).collect()
+    node.view().base.cluster.unwrap().keys.iter().map(|(epoch, _)| epoch.0).collect()
 }
 
 /// A member that readmits a node, or rewrites an orphaned write, may write exactly the record that the node would write.
@@ -196,10 +196,10 @@ fn old_keys_are_forgotten_after_another_member_wrote_this_nodes_record() {
     let same = Change::Node(ME, first.state().nodes().get(&ME).cloned());
     let mut state = ClusterState::clone(first.state());
     let mut other = ClusterState::new(WriterId(2));
-    let writes = state.delta_since(&VersionVector::default()).collect();
-    assert!(other.apply_all(writes, now.wall).1);
-    let update = other.write(same, now.wall);
-    assert!(state.apply_all(update.writes().to_vec(), now.wall).1);
+    let writes = state.writes_since(&VersionVector::default()).collect();
+    assert!(other.apply_writes(writes, now.wall).1);
+    let update = other.write_change(same, now.wall);
+    assert!(state.apply_writes(update.new_writes().to_vec(), now.wall).1);
 
     let mut node = start(state, now);
     run(&mut node, &mut now);

@@ -78,7 +78,7 @@ fn node(now: &mut Now) -> Node {
         Change::Container(WEB, Some(Arc::new(container))),
         Change::IpAllocation(IpAllocation::new(ADDRESS, WEB), Some(Arc::new(()))),
     ] {
-        let _update = state.write(change, now.wall);
+        let _update = state.write_change(change, now.wall);
     }
     let mut node = Node::new(ME, startup_record, state, 1).with_cluster(cluster_config(), *now);
     for _ in 0..500 {
@@ -130,8 +130,8 @@ fn a_stopped_container_whose_address_is_recorded_nowhere_gets_one_before_it_star
     let allocation = IpAllocation::new(launch.address.unwrap(), launch.container);
     // The data directory has the deployment, but neither the container nor its address.
     let mut state = ClusterState::clone(before.state());
-    let _update = state.write(Change::Container(launch.container, None), now.wall);
-    let _update = state.write(Change::IpAllocation(allocation, None), now.wall);
+    let _update = state.write_change(Change::Container(launch.container, None), now.wall);
+    let _update = state.write_change(Change::IpAllocation(allocation, None), now.wall);
     let mut restored = Node::new(ME, own_record, state, 2).with_cluster(cluster_config(), now);
     let exited = RuntimeState::Exited { code: 255, oom_killed: false, finished_at: now.wall };
     let stopped = observed(&launch, exited, now);

@@ -33,7 +33,7 @@ fn up_with_files(harness: &mut Harness, change: impl FnOnce(&mut DeployRequest))
         },
         "migrate": {"image": "migrate", "x-fizz": {"job": {}}},
     });
-    let state = harness.view().state;
+    let state = harness.view().base.state;
     harness.exit_immediately("migrate", 0);
     let plan = harness.deploy(services, |request| {
         request.model["configs"] = json!({"conf": {"name": "shop_conf", "content": "old"}});

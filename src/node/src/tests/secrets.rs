@@ -22,7 +22,7 @@ fn deploy(
     secret: Value,
     change: impl FnOnce(&mut DeployRequest),
 ) -> Result<(), Refusal> {
-    let state = harness.view().state;
+    let state = harness.view().base.state;
     let result = harness.deploy(services, |request| {
         request.model["secrets"] = json!({"password": secret});
         change(request);
@@ -56,7 +56,7 @@ fn create_secret(harness: &mut Harness, scope: &str, value: &str) {
 
 fn rotate_secret(harness: &mut Harness, value: &str, dry_run: bool) -> Result<Response, Refusal> {
     let sealed = sealed(value);
-    let state = harness.view().state;
+    let state = harness.view().base.state;
     let name = "db".parse().unwrap();
     let deployments =
         deployments_for_rotation(&state, &SecretScope::Cluster, &name, sealed.version())?;
@@ -66,7 +66,7 @@ fn rotate_secret(harness: &mut Harness, value: &str, dry_run: bool) -> Result<Re
 }
 
 fn past_version_count(harness: &Harness) -> usize {
-    let state = harness.view().state;
+    let state = harness.view().base.state;
     let past_versions =
         state.secrets().iter().filter(|(path, _)| matches!(path, SecretPath::PastVersion(..)));
     past_versions.count()

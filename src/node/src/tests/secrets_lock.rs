@@ -68,7 +68,7 @@ impl Daemon {
     fn new_cluster() -> Self {
         let mut state = ClusterState::new(WriterId(1));
         let node = Change::Node(ME, Some(Arc::new(record())));
-        assert!(!state.write(node, WallTime(1_000_000)).is_empty());
+        assert!(!state.write_change(node, WallTime(1_000_000)).is_empty());
         Self::start(state).0
     }
 
@@ -191,7 +191,7 @@ fn lock_with_peer_at(key_epoch: u32) -> Result<Response, Refusal> {
         NodeRecord { name: "b".parse().unwrap(), writer: WriterId(2), key_epoch, ..record() };
     let mut state = ClusterState::clone(Daemon::new_cluster().node.state());
     let peer = Change::Node(NodeId(2 << 96), Some(Arc::new(peer)));
-    assert!(!state.write(peer, WallTime(1_000_000)).is_empty());
+    assert!(!state.write_change(peer, WallTime(1_000_000)).is_empty());
     let mut daemon = Daemon::start(state).0;
     let (response, _) = daemon.request(lock_request(7, true));
     assert_eq!(current_lock(daemon.node.state()).is_some(), response.is_ok());

@@ -81,7 +81,7 @@ fn each_replica_gets_its_own_volume_and_keeps_it_while_it_is_scaled_away() {
     let mut harness = Harness::new();
     assert_eq!(lines(&up(&mut harness, 2, "per_replica").unwrap()), []);
     harness.fill_data();
-    let state = harness.view().state;
+    let state = harness.view().base.state;
     let names: Vec<&str> = state.all_data().map(|(key, _)| key.name.as_str()).collect();
     assert_eq!(names, ["shop_data-1", "shop_data-2"]);
     assert_eq!(lines(&up(&mut harness, 1, "per_replica").unwrap()), []);

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::harness::{Harness, sealed};
 use crate::{
-    PlannedAction, RecordRequest, Refusal, Request, Response,
+    PlannedAction, RecordCheck, RecordRequest, Refusal, Request, Response,
     sources::{AutomaticRollout, SourceRequest},
 };
 
@@ -44,7 +44,7 @@ fn follow(harness: &mut Harness, url: Option<&str>) -> Result<Response, Refusal>
 fn record_poll(harness: &mut Harness, heads: BTreeMap<GitRef, Option<String>>) {
     let poll = PollRecord { heads, failure: None };
     let change = Change::Poll(URL.parse().unwrap(), Some(Arc::new(poll)));
-    let request = RecordRequest { change, feature: SOURCES, check: |_, _, _| Ok(()) };
+    let request = RecordRequest { change, feature: SOURCES, check: RecordCheck::None };
     harness.request(Request::Record(Box::new(request))).unwrap();
 }
 

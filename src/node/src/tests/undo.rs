@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::harness::Harness;
 use crate::{
-    DeployRequest, RecordRequest, Request, Response, VolumeAction, VolumeRequest, VolumeTask,
-    data::volumes::snapshots::SNAPSHOTS,
+    DeployRequest, RecordCheck, RecordRequest, Request, Response, VolumeAction, VolumeRequest,
+    VolumeTask, data::volumes::snapshots::SNAPSHOTS,
 };
 
 fn db() -> Value {
@@ -34,7 +34,7 @@ fn version(number: u32) -> Value {
 }
 
 fn awaits_snapshot(harness: &Harness) -> bool {
-    let tasks = harness.view().volume_tasks;
+    let tasks = harness.view().base.volume_tasks;
     tasks.iter().any(|task| matches!(task.action, VolumeAction::Snapshot { .. }))
 }
 
@@ -89,7 +89,7 @@ fn a_revert_stops_the_service_of_a_volume_with_any_sharing() {
 #[test]
 fn data_that_a_revert_has_renamed_is_lost_only_if_it_is_still_missing_after_a_failure() {
     let has_loss = |harness: &Harness| {
-        let state = harness.view().state;
+        let state = harness.view().base.state;
         state.all_data().any(|(key, _)| state.data_loss(key).is_some())
     };
     let mut harness = migrated(0);
@@ -115,7 +115,7 @@ fn migrate(harness: &mut Harness, number: u32, status: i64) {
             "x-fizz": {"pre_deploy": {"service": "migrate"}}},
     });
     up(harness, services, |_| ());
-    finish(harness.view().volume_tasks, harness);
+    finish(harness.view().base.volume_tasks, harness);
     harness.advance(60_000);
     harness.keep_running("migrate");
 }
@@ -142,7 +142,7 @@ fn roll_back_with_data(harness: &mut Harness) {
 }
 
 fn reverts(harness: &Harness) -> Vec<VolumeTask> {
-    let tasks = harness.view().volume_tasks.into_iter();
+    let tasks = harness.view().base.volume_tasks.into_iter();
     tasks.filter(|task| matches!(task.action, VolumeAction::Revert { .. })).collect()
 }
 
@@ -182,7 +182,7 @@ fn an_update_says_that_it_waits_for_a_snapshot() {
     assert_eq!(harness.activity("shop-web-1"), "waiting for a snapshot of shop_data");
     assert_eq!(harness.activity("shop-db-1"), "");
     assert_eq!(harness.stuck_reason("web"), "");
-    finish(harness.view().volume_tasks, &mut harness);
+    finish(harness.view().base.volume_tasks, &mut harness);
     harness.advance(60_000);
     assert_eq!(harness.images("web"), ["app:2"]);
     assert!(harness.view().activities.is_empty());
@@ -244,11 +244,11 @@ fn a_node_that_has_missed_the_swap_does_not_restart_the_abandoned_version() {
     harness.lose_runtime();
     roll_back_with_data(&mut harness);
     // The node with the data would write this.
-    let state = harness.view().state;
+    let state = harness.view().base.state;
     let (volume, revert) = state.reverts().iter().next().unwrap();
     let done = RevertRecord { stage: RevertStage::Done, ..RevertRecord::clone(revert) };
     let change = Change::Revert(volume.clone(), Some(Arc::new(done)));
-    let request = RecordRequest { change, feature: SNAPSHOTS, check: |_, _, _| Ok(()) };
+    let request = RecordRequest { change, feature: SNAPSHOTS, check: RecordCheck::None };
     harness.request(Request::Record(Box::new(request))).unwrap();
     harness.end_all_unseen(1);
     harness.clear_log();
@@ -262,7 +262,7 @@ fn a_node_that_has_missed_the_swap_does_not_restart_the_abandoned_version() {
 /// Deploys a version, and makes the snapshot that it waits for.
 fn update(harness: &mut Harness, number: u32) {
     up(harness, version(number), |_| ());
-    finish(harness.view().volume_tasks, harness);
+    finish(harness.view().base.volume_tasks, harness);
     harness.advance(60_000);
 }
 

@@ -85,6 +85,6 @@ fn a_path_published_by_an_earlier_version_is_normalised() {
         local_resources: names(&["data", "/srv//db/."]),
         ..NodeRecord::without_machine_facts("here".parse().unwrap(), NodeState::Alive, WallTime(0))
     };
-    let _update = state.write(Change::Node(me, Some(Arc::new(record))), WallTime(0));
+    let _update = state.write_change(Change::Node(me, Some(Arc::new(record))), WallTime(0));
     assert_eq!(paths_and_images(me, &state), names(&["/srv//db/.", "/srv/db"]));
 }

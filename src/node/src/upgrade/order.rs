@@ -10,7 +10,7 @@ use std::sync::Arc;
 use fizz_cluster::state::{ClusterState, NodeRecord, NodeUpgrade, UpgradeRecord, UpgradeStage};
 use fizz_model::{NodeId, NodeName, NodeState};
 
-use crate::{NodeView, Refusal};
+use crate::{BaseView, Refusal};
 
 /// Whether a member is healthy enough for the upgrade to continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +115,7 @@ pub(super) fn participants(
     Ok(order.into_iter().map(|(.., id)| id).collect())
 }
 
-impl NodeView {
+impl BaseView {
     /// The next step of an upgrade, as far as this node knows.
     #[must_use]
     pub fn upgrade_step(&self, upgrade: &UpgradeRecord) -> UpgradeStep {

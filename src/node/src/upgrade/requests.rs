@@ -10,7 +10,7 @@ use fizz_model::{NodeId, WallTime};
 
 use super::order::participants;
 use crate::{
-    NodeView, Now, Refusal, Response, UpgradeBlocker, UpgradeRequest, UpgradeStart, UpgradeStep,
+    BaseView, Now, Refusal, Response, UpgradeBlocker, UpgradeRequest, UpgradeStart, UpgradeStep,
     UpgradeVerb, reboot::RebootState, store::Store,
 };
 
@@ -25,7 +25,7 @@ const UPGRADES: Feature = Feature {
 pub(crate) fn upgrade(
     store: &mut Store,
     request: UpgradeRequest,
-    view: &NodeView,
+    view: &BaseView,
     now: Now,
 ) -> Result<Response, Refusal> {
     let is_rebooting = store
@@ -50,7 +50,7 @@ pub(crate) fn upgrade(
 fn start_upgrade(
     store: &mut Store,
     start: UpgradeStart,
-    view: &NodeView,
+    view: &BaseView,
     now: Now,
 ) -> Result<Response, Refusal> {
     let current = store.state.upgrade();
@@ -83,7 +83,7 @@ fn start_upgrade(
 fn control_upgrade(
     store: &mut Store,
     verb: UpgradeVerb,
-    view: &NodeView,
+    view: &BaseView,
     now: Now,
 ) -> Result<Response, Refusal> {
     let no_upgrade = || Refusal::Conflict("no cluster upgrade is in progress".to_owned());

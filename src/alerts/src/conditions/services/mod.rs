@@ -99,7 +99,7 @@ pub(super) fn assess(
         let own = cluster.containers.get(key).into_iter().flatten().copied();
         let (lost, live) = own.partition(|container| view.is_dead(container.node));
         let spec = spec.map(AsRef::as_ref);
-        let missing_replica = evidence.missing_replicas.get(key).map(AsRef::as_ref);
+        let missing_replica = view.missing_replicas.get(key).map(AsRef::as_ref);
         let service =
             Service { view, cluster, key, record, spec, live, lost, missing_replica, now };
         let mut verdict = service.assess_primary(service.verdict(), assessment);
@@ -219,7 +219,7 @@ impl Service<'_> {
         format!("{} on {}", container.name, self.view.name_of(container.node))
     }
 
-    fn problem(&self, kind: AlertKind, topic: &str, title: &str) -> Condition {
+    fn problem(&self, kind: impl Into<AlertKind>, topic: &str, title: &str) -> Condition {
         Condition::new(kind, self.key.to_string(), topic, format!("{} {title}", self.key))
             .in_project(&self.key.project)
     }

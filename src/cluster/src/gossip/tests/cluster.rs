@@ -90,12 +90,12 @@ impl TestCluster {
         for index in 0..count {
             let mut state = ClusterState::new(writer_id(index));
             let change = Change::Node(node_id(index), Some(Arc::new(node_record(index))));
-            updates.push(state.write(change, now.wall));
+            updates.push(state.write_change(change, now.wall));
         }
         let member = |index| {
             let mut state = ClusterState::new(writer_id(index));
-            for write in updates.iter().flat_map(StateUpdate::writes) {
-                assert!(state.apply(write.clone(), now.wall).update().is_some());
+            for write in updates.iter().flat_map(StateUpdate::new_writes) {
+                assert!(state.apply_write(write.clone(), now.wall).update().is_some());
             }
             let id = node_id(index);
             let gossip = Gossip::new(id, Incarnation(1), Config::lan(), &state, 1, now);
@@ -152,7 +152,7 @@ impl TestCluster {
             let sealed = SealedSecret { ciphertext: vec![7; bytes], fingerprint: [0; 16] };
             let change = Change::Secret(secret_path(name), Some(Arc::new(sealed)));
             let state = Arc::make_mut(&mut self.members[index].state);
-            writes.extend_from_slice(state.write(change, self.now.wall).writes());
+            writes.extend_from_slice(state.write_change(change, self.now.wall).new_writes());
         }
         self.handle(index, Input::Wrote(writes));
     }
@@ -164,8 +164,9 @@ impl TestCluster {
     }
 
     pub(super) fn write_change(&mut self, index: usize, change: Change) {
-        let update = Arc::make_mut(&mut self.members[index].state).write(change, self.now.wall);
-        self.handle(index, Input::Wrote(update.writes().to_vec()));
+        let update =
+            Arc::make_mut(&mut self.members[index].state).write_change(change, self.now.wall);
+        self.handle(index, Input::Wrote(update.new_writes().to_vec()));
     }
 
     /// Restarts all members with their present states.
@@ -221,7 +222,7 @@ impl TestCluster {
                     }
                 }
                 Output::StateChanged(update) => {
-                    let nodes = update.changed_records().filter_map(changed_node);
+                    let nodes = update.affected_records().filter_map(changed_node);
                     self.handle(index, Input::MembersChanged(nodes.collect()));
                 }
                 Output::MemberChanged(..)
@@ -245,7 +246,7 @@ impl TestCluster {
         self.fetches += 1;
         let vector = self.members[index].state.version_vector().clone();
         let peer_state = self.members[self.index_of(peer)].state.clone();
-        let writes = peer_state.delta_since(&vector);
+        let writes = peer_state.writes_since(&vector);
         let writes =
             writes.map(|write| encode_write_in(&write, (self.encoding_version)(&write)).unwrap());
         let writes: Vec<Vec<u8>> = writes.collect();

@@ -102,16 +102,16 @@ impl Member {
         let mut state = ClusterState::new(WriterId(number));
         for writer in 1..=3 {
             let mut peer = ClusterState::new(WriterId(writer));
-            for write in peer.write(node_change(writer), WALL).writes() {
-                drop(state.apply(write.clone(), WALL));
+            for write in peer.write_change(node_change(writer), WALL).new_writes() {
+                drop(state.apply_write(write.clone(), WALL));
             }
         }
         Self { state, hold_back: HoldBack::default() }
     }
 
     fn write(&mut self, changes: Vec<Change>) -> Vec<Write> {
-        let updates = changes.into_iter().map(|change| self.state.write(change, WALL));
-        updates.flat_map(|update| update.writes().to_vec()).collect()
+        let updates = changes.into_iter().map(|change| self.state.write_change(change, WALL));
+        updates.flat_map(|update| update.new_writes().to_vec()).collect()
     }
 
     /// Receives a write by broadcast.
@@ -123,7 +123,7 @@ impl Member {
                 return;
             }
             for write in writes {
-                drop(self.state.apply(write, WALL));
+                drop(self.state.apply_write(write, WALL));
             }
         }
     }
@@ -135,12 +135,12 @@ impl Member {
 
     /// Fetches the writes of a peer, except those of partial deployments. Returns whether there were none of these.
     fn fetch(&mut self, peer: &Self, now: u64) -> bool {
-        let writes = peer.state.delta_since(self.state.version_vector()).collect();
+        let writes = peer.state.writes_since(self.state.version_vector()).collect();
         let peer_vector = peer.state.version_vector().clone();
         let (complete, partial) =
             self.hold_back.split(writes, &peer_vector, &self.state, MonotonicTime(now));
         for write in complete {
-            drop(self.state.apply(write, WALL));
+            drop(self.state.apply_write(write, WALL));
         }
         if partial.is_empty() {
             drop(self.state.join(&peer_vector));
@@ -200,12 +200,12 @@ fn a_partial_deployment_of_an_older_release_is_not_accepted_until_it_is_complete
     let deployed = writer.write(deployment(1));
     for indices in [&[0, 1, 2][..], &[2, 3]] {
         for &index in indices {
-            drop(older.state.apply(deployed[index].clone(), WALL));
+            drop(older.state.apply_write(deployed[index].clone(), WALL));
         }
         assert!(!reader.fetch(&older, 0));
         assert_eq!(reader.count_seen(&deployed), 0);
     }
-    drop(older.state.apply(deployed[4].clone(), WALL));
+    drop(older.state.apply_write(deployed[4].clone(), WALL));
     assert!(reader.fetch(&older, 1));
     assert_eq!(reader.count_seen(&deployed), 5);
 }
@@ -216,7 +216,7 @@ fn members_converge_even_if_a_deployment_stays_incomplete() {
     let mut older = Member::new(2);
     let mut reader = Member::new(3);
     let deployed = writer.write(deployment(1));
-    deployed[..3].iter().for_each(|write| drop(older.state.apply(write.clone(), WALL)));
+    deployed[..3].iter().for_each(|write| drop(older.state.apply_write(write.clone(), WALL)));
     assert!(!reader.fetch(&older, 0));
     assert!(reader.fetch(&older, Millis::from_secs(10).0));
     assert_eq!(reader.state.content_hash(), older.state.content_hash());

@@ -138,6 +138,17 @@ impl EncodingVersion {
 /// Tags and the order of the rows never change: inventories and content hashes follow this order. Add rows at the end.
 macro_rules! record_kinds {
     ($derive:ident) => {
+        $crate::state::records::released_kinds! { $derive
+            // The kinds that are newer than release 0.6 go here.
+        }
+    };
+}
+pub(super) use record_kinds;
+
+/// The first rows of [`record_kinds`]: the kinds that the library's [released enums](super::released_forms) have. It passes them to
+/// `$derive`, followed by the other rows.
+macro_rules! released_kinds {
+    ($derive:ident $($newer_rows:tt)*) => {
         $derive! {
             /// Sets a node's record, or removes it.
             Node(id: fizz_model::NodeId) => NodeRecord {
@@ -379,10 +390,11 @@ macro_rules! record_kinds {
                 tag: 39, since: EncodingVersion(15), in_backups: false,
                 changed: Some(ChangedRecord::Project(&key.project)),
             }
+            $($newer_rows)*
         }
     };
 }
-pub(super) use record_kinds;
+pub(super) use released_kinds;
 
 /// The key of a row as a type, a value or a pattern. A row without a key has `()`.
 macro_rules! key_or_unit {

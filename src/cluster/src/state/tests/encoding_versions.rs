@@ -27,7 +27,7 @@ fn state() -> ClusterState {
 }
 
 fn write(state: &mut ClusterState, change: Change) {
-    assert!(!state.write(change, WallTime(1)).is_empty());
+    assert!(!state.write_change(change, WallTime(1)).is_empty());
 }
 
 #[test]
@@ -100,8 +100,8 @@ fn the_error_for_an_unsupported_feature_names_the_outdated_nodes() {
 #[test]
 fn the_first_release_can_decode_the_record_of_a_node_that_announces_an_encoding_version() {
     let mut state = state();
-    let update = state.write(node(1, "0.2.0+form.2", NodeState::Alive), WallTime(1));
-    let bytes = encode_write(&update.writes()[0]).unwrap();
+    let update = state.write_change(node(1, "0.2.0+form.2", NodeState::Alive), WallTime(1));
+    let bytes = encode_write(&update.new_writes()[0]).unwrap();
     let hex = hex::encode(&bytes);
     let golden = "01000101010100000102_6e31_01_01_00_01_00_00_00_00_0c_302e322e302b666f726d2e32_00_\
                   00_00_00_00_00_00_00_00_00";
@@ -111,8 +111,8 @@ fn the_first_release_can_decode_the_record_of_a_node_that_announces_an_encoding_
 
 #[test]
 fn a_release_decodes_all_encoding_versions_up_to_its_newest() {
-    let update = state().write(change(Key::Secret(1), Some(7)), WallTime(1));
-    let write = &update.writes()[0];
+    let update = state().write_change(change(Key::Secret(1), Some(7)), WallTime(1));
+    let write = &update.new_writes()[0];
     for encoding_version in [EncodingVersion::FIRST, SECOND, EncodingVersion(3)] {
         let bytes = encode_write_in(write, encoding_version).unwrap();
         assert_eq!(decode_write_up_to(&bytes, EncodingVersion(3)), Ok(write.clone()));
@@ -130,12 +130,18 @@ fn a_release_decodes_all_encoding_versions_up_to_its_newest() {
 #[test]
 fn rows_have_the_encoding_version_of_the_cluster_and_older_releases_refuse_newer_ones() {
     let mut state = state();
-    let mut rows = encode_rows(&state.write(change(Key::Secret(1), Some(1)), WallTime(1))).unwrap();
+    let mut rows =
+        encode_rows(&state.write_change(change(Key::Secret(1), Some(1)), WallTime(1))).unwrap();
     rows.extend(
-        encode_rows(&state.write(node(1, "0.2.0+form.2", NodeState::Alive), WallTime(2))).unwrap(),
+        encode_rows(&state.write_change(node(1, "0.2.0+form.2", NodeState::Alive), WallTime(2)))
+            .unwrap(),
     );
-    rows.extend(encode_rows(&state.write(change(Key::Secret(1), Some(2)), WallTime(3))).unwrap());
-    rows.extend(encode_rows(&state.write(change(Key::Secret(2), Some(3)), WallTime(4))).unwrap());
+    rows.extend(
+        encode_rows(&state.write_change(change(Key::Secret(1), Some(2)), WallTime(3))).unwrap(),
+    );
+    rows.extend(
+        encode_rows(&state.write_change(change(Key::Secret(2), Some(3)), WallTime(4))).unwrap(),
+    );
     let mut disk = BTreeMap::new();
     for row in rows {
         match row.value {
@@ -163,11 +169,11 @@ fn the_entries_of_writers_with_possibly_superseded_writes_are_not_joined() {
     let mut others: Vec<ClusterState> = (2..=4).map(|id| ClusterState::new(WriterId(id))).collect();
     let mut state = state();
     for (key, other) in (0..).zip(&mut others) {
-        let update = other.write(change(Key::Secret(key), Some(1)), WallTime(1));
-        assert!(state.apply(update.writes()[0].clone(), WallTime(1)).update().is_some());
+        let update = other.write_change(change(Key::Secret(key), Some(1)), WallTime(1));
+        assert!(state.apply_write(update.new_writes()[0].clone(), WallTime(1)).update().is_some());
     }
-    let update = state.write(change(Key::Secret(0), Some(2)), WallTime(2));
-    let unreadable = encode_write_in(&update.writes()[0], SECOND).unwrap();
+    let update = state.write_change(change(Key::Secret(0), Some(2)), WallTime(2));
+    let unreadable = encode_write_in(&update.new_writes()[0], SECOND).unwrap();
     let mut unreadable_writes = UnreadableWrites::default();
     unreadable_writes.add(&unreadable).unwrap();
     let joined: Vec<u64> = unreadable_writes

@@ -558,15 +558,15 @@ fn a_write_has_the_same_bytes_in_every_release() {
 #[test]
 fn rows_vectors_and_inventories_have_the_same_bytes_in_every_release() {
     let mut state = ClusterState::new(WriterId(1));
-    let mut updates = vec![state.write(change(Key::Address(1), Some(1)), WallTime(300))];
+    let mut updates = vec![state.write_change(change(Key::Address(1), Some(1)), WallTime(300))];
     let peer_write = write(change(Key::Address(1), None));
     let peer_vector = [peer_write.dot].into_iter().collect();
-    updates.extend(state.apply(peer_write, WallTime(300)).update());
+    updates.extend(state.apply_write(peer_write, WallTime(300)).update());
     assert_eq!(
         hex(&state.content_hash().unwrap()),
         "0c4f04bafdf4756638502abe520e07caf26eabbff8bfe125a6abee2bbf3dabb1"
     );
-    updates.push(state.write(change(Key::Address(1), None), WallTime(301)));
+    updates.push(state.write_change(change(Key::Address(1), None), WallTime(301)));
     updates.push(state.join(&peer_vector));
     updates.push(state.join(&[Dot { writer: WriterId(9), sequence: 4 }].into_iter().collect()));
     updates.push(state.collect_tombstones(&BTreeMap::new()));
@@ -598,7 +598,7 @@ fn rows_vectors_and_inventories_have_the_same_bytes_in_every_release() {
     ];
     assert_eq!(lines, golden);
     assert_eq!(hex(&encode_vector(state.version_vector()).unwrap()), "010301020904820203");
-    let _ = state.write(change(Key::Address(1), Some(1)), WallTime(400));
+    let _ = state.write_change(change(Key::Address(1), Some(1)), WallTime(400));
     assert_eq!(
         hex(&encode_inventory(&state.inventory()).unwrap()),
         "01040102020109048202030102010101050301020904820203"
@@ -689,8 +689,8 @@ proptest! {
                 let encoded = encode_write(&write).unwrap();
                 prop_assert_eq!(decode_write(&encoded), Ok(write.clone()));
                 let mut state = ClusterState::new(WriterId(1));
-                let _ = state.apply(write, WallTime(1));
-                let _ = state.write(change(Key::Secret(0), None), WallTime(1));
+                let _ = state.apply_write(write, WallTime(1));
+                let _ = state.write_change(change(Key::Secret(0), None), WallTime(1));
             }
         }
     }

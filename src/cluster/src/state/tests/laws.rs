@@ -64,7 +64,7 @@ proptest! {
         for write in &writes {
             one_by_one.apply(write, 5);
         }
-        let (update, all_applied) = batch.state.apply_all(writes, WallTime(5));
+        let (update, all_applied) = batch.state.apply_writes(writes, WallTime(5));
         prop_assert!(all_applied);
         batch.persist(&update);
         prop_assert_eq!(one_by_one.state, batch.state);
@@ -93,7 +93,7 @@ proptest! {
         let by_delta = merge(a, b);
         prop_assert_eq!(live_writes(&one_by_one), live_writes(&by_delta));
         prop_assert_eq!(live_writes(&merge(&one_by_one, b)), live_writes(&by_delta));
-        let delta: Vec<Write> = b.state.delta_since(by_delta.state.version_vector()).collect();
+        let delta: Vec<Write> = b.state.writes_since(by_delta.state.version_vector()).collect();
         prop_assert!(delta.iter().all(|write| by_delta.state.context.has_seen(write.dot)));
     }
 
@@ -106,7 +106,7 @@ proptest! {
         let [a, b, _] = &history.members[..] else { unreachable!() };
         let mut member = a.clone();
         let seen = member.state.version_vector().clone();
-        let delta: Vec<Write> = b.state.delta_since(&seen).collect();
+        let delta: Vec<Write> = b.state.writes_since(&seen).collect();
         for write in &delta[..received_count.index(delta.len() + 1)] {
             member.apply(write, 1_000);
         }
@@ -191,9 +191,9 @@ fn a_batch_of_changes_is_one_update_with_one_stamp() {
     let mut member = Member::new(1);
     member.write(change(Key::Secret(1), Some(1)), 4);
     let changes = (0..3).map(|key| change(Key::Secret(key), Some(key)));
-    let update = member.state.write_batch(changes.collect(), WallTime(5));
+    let update = member.state.write_changes(changes.collect(), WallTime(5));
     member.persist(&update);
-    let [first, .., last] = update.writes() else { panic!("{update:?}") };
+    let [first, .., last] = update.new_writes() else { panic!("{update:?}") };
     assert_eq!((first.stamp, first.dot.sequence, last.dot.sequence), (last.stamp, 2, 4));
     assert_eq!(update.seen, [last.dot]);
     assert!(!member.state.has_gaps());
@@ -217,18 +217,18 @@ fn writes_deferred_by_a_full_dot_cloud_arrive_with_the_next_exchange() {
     let dots_max = u64::try_from(CLOUD_DOTS_MAX).unwrap();
     let mut writes = vec![];
     for number in 0..dots_max + 4 {
-        let update = writer.write(change(Key::Secret(0), Some(1)), WallTime(number));
-        writes.extend(update.writes().to_vec());
+        let update = writer.write_change(change(Key::Secret(0), Some(1)), WallTime(number));
+        writes.extend(update.new_writes().to_vec());
     }
     let mut reader = Member::new(2).state;
     let deferred_count = |state: &mut ClusterState, writes: &[Write]| {
-        let outcomes = writes.iter().cloned().map(|write| state.apply(write, WallTime(0)));
+        let outcomes = writes.iter().cloned().map(|write| state.apply_write(write, WallTime(0)));
         outcomes.filter(|outcome| *outcome == ApplyOutcome::Dropped).count()
     };
     // Without the first write all others are out of order, and each supersedes the previous one.
     assert_eq!(deferred_count(&mut reader, &writes[1..]), 2);
     let seen = reader.version_vector().clone();
-    let delta: Vec<Write> = writer.delta_since(&seen).collect();
+    let delta: Vec<Write> = writer.writes_since(&seen).collect();
     assert_eq!(delta.len(), 1);
     assert_eq!(deferred_count(&mut reader, &writes[..1]), 0);
     assert!(!reader.has_gaps());

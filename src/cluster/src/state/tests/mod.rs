@@ -140,14 +140,14 @@ impl Member {
     }
 
     fn write(&mut self, change: Change, now: u64) -> Write {
-        let update = self.state.write(change, WallTime(now));
+        let update = self.state.write_change(change, WallTime(now));
         self.persist(&update);
-        update.writes()[0].clone()
+        update.new_writes()[0].clone()
     }
 
     fn apply(&mut self, write: &Write, now: u64) {
         let write = decode_write(&encode_write(write).unwrap()).unwrap();
-        match self.state.apply(write, WallTime(now)) {
+        match self.state.apply_write(write, WallTime(now)) {
             ApplyOutcome::Applied(update) => self.persist(&update),
             ApplyOutcome::AlreadySeen => {}
             ApplyOutcome::Dropped => panic!("a few writes fill no cloud"),
@@ -156,7 +156,7 @@ impl Member {
 
     fn apply_delta(&mut self, sender: &ClusterState, now: u64) {
         let seen = decode_vector(&encode_vector(self.state.version_vector()).unwrap()).unwrap();
-        let delta: Vec<Write> = sender.delta_since(&seen).collect();
+        let delta: Vec<Write> = sender.writes_since(&seen).collect();
         for write in &delta {
             self.apply(write, now);
         }
@@ -179,7 +179,7 @@ impl Member {
         self.apply_delta(sender, now);
         let update = self.state.join_cluster(&inventory(sender), WallTime(now));
         self.persist(&update);
-        update.writes().to_vec()
+        update.new_writes().to_vec()
     }
 
     fn hash(&self) -> [u8; 32] {

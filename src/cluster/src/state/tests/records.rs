@@ -37,8 +37,8 @@ fn only_the_record_of_a_primary_needs_the_encoding_version_of_primary_checks() {
     for (passes_primary_check, version) in [(false, 1), (true, 12)] {
         let record = ContainerRecord { passes_primary_check, ..container(id, 1) };
         let change = Change::Container(id, Some(Arc::new(record)));
-        let update = ClusterState::new(WriterId(1)).write(change, WallTime(0));
-        let write = &update.writes()[0];
+        let update = ClusterState::new(WriterId(1)).write_change(change, WallTime(0));
+        let write = &update.new_writes()[0];
         let bytes = crate::state::encode_write(write).unwrap();
         assert_eq!((bytes[0], &crate::state::decode_write(&bytes).unwrap()), (version, write));
     }

@@ -147,8 +147,8 @@ impl Simulation {
                 superseded.extend(others.iter().chain([dot]).copied());
             }
         }
-        let update = process.state.write(change, wall);
-        let write = update.writes()[0].clone();
+        let update = process.state.write_change(change, wall);
+        let write = update.new_writes()[0].clone();
         self.not_durable.insert(write.dot, (write, superseded));
         process.pending.push(update);
     }
@@ -166,7 +166,7 @@ impl Simulation {
         process.disk.state = process.state.clone();
         let me = process.state.writer_id();
         let writes: Vec<Write> =
-            updates.iter().flat_map(|update| update.writes().to_vec()).collect();
+            updates.iter().flat_map(|update| update.new_writes().to_vec()).collect();
         for write in writes.iter().filter(|write| write.dot.writer == me) {
             self.durable.insert(write.dot, self.not_durable.remove(&write.dot).unwrap());
         }
@@ -179,7 +179,7 @@ impl Simulation {
     fn crash(&mut self, index: usize) {
         let process = &mut self.processes[index];
         self.faults.lost_writes +=
-            process.pending.iter().map(|update| update.writes().len() as u64).sum::<u64>();
+            process.pending.iter().map(|update| update.new_writes().len() as u64).sum::<u64>();
         process.pending.clear();
         let me = process.state.writer_id();
         self.not_durable.retain(|dot, _| dot.writer != me);
@@ -255,7 +255,7 @@ impl Simulation {
         let process = &mut self.processes[index];
         let mut all_applied = true;
         for write in writes {
-            match process.state.apply(decode_write(write).unwrap(), wall) {
+            match process.state.apply_write(decode_write(write).unwrap(), wall) {
                 ApplyOutcome::Applied(update) => process.pending.push(update),
                 ApplyOutcome::AlreadySeen => {}
                 ApplyOutcome::Dropped => all_applied = false,
@@ -270,7 +270,7 @@ impl Simulation {
         let state = &self.processes[index].disk.state;
         assert!(state.can_send_delta(&seen), "a tombstone was collected too early");
         let mut writes: Vec<Vec<u8>> =
-            state.delta_since(&seen).map(|write| encode_write(&write).unwrap()).collect();
+            state.writes_since(&seen).map(|write| encode_write(&write).unwrap()).collect();
         let mut vector = Some(encode_vector(state.version_vector()).unwrap());
         if self.random.one_in(5) {
             self.faults.truncated_deltas += 1;

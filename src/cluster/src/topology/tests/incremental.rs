@@ -129,7 +129,7 @@ impl History {
     }
 
     fn write(&mut self, change: Change) {
-        drop(Arc::make_mut(&mut self.inputs.state).write(change, WallTime(0)));
+        drop(Arc::make_mut(&mut self.inputs.state).write_change(change, WallTime(0)));
     }
 
     fn toss(&mut self) -> bool {

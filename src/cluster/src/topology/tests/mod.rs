@@ -91,7 +91,7 @@ impl TestCluster {
     }
 
     fn write(&mut self, change: Change) {
-        drop(self.state.write(change, WallTime(0)));
+        drop(self.state.write_change(change, WallTime(0)));
     }
 
     /// Publishes a port of the service. `compose_port`: the port as in a Compose file. `recorded_host_ip`: the host address in

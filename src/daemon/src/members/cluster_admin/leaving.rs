@@ -202,7 +202,7 @@ mod tests {
                     WallTime(0),
                 )
             };
-            drop(state.write(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(0)));
+            drop(state.write_change(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(0)));
         }
         state
     }

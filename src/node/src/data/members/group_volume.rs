@@ -10,7 +10,7 @@ use fizz_model::{
 };
 
 use crate::{
-    FieldError, NodeView,
+    BaseView, FieldError,
     data::{loss::ways_out_of_loss, replica_volumes::replicas_with_volume, users::data_of},
     store::Store,
 };
@@ -33,7 +33,7 @@ pub struct GroupVolume<'a> {
     pub(crate) service: &'a ServiceSpec,
 }
 
-impl NodeView {
+impl BaseView {
     /// The group's volume that this name stands for.
     #[must_use]
     #[doc(hidden)]

@@ -12,7 +12,7 @@ use fizz_model::{
     },
 };
 
-use crate::{FieldError, NodeView, data::replica_volumes::recorded_replicas};
+use crate::{BaseView, FieldError, data::replica_volumes::recorded_replicas};
 
 /// Fizz releases that do not read version 6 of the replicated state's encoding ignore `x-fizz.backup`, and would make
 /// no backups.
@@ -65,20 +65,20 @@ impl BackupSource {
 
     /// The replica whose own volume it is.
     #[must_use]
-    pub fn replica(&self, view: &NodeView) -> Option<Slot> {
+    pub fn replica(&self, view: &BaseView) -> Option<Slot> {
         let mut volumes = view.projects.values().flat_map(|project| project.volumes.values());
         volumes.find_map(|volume| volume.replica_of(self.as_str()))
     }
 
     /// Whether the data is being moved to another node.
     #[must_use]
-    pub fn is_moving(&self, view: &NodeView) -> bool {
+    pub fn is_moving(&self, view: &BaseView) -> bool {
         view.state.volume(self.as_str()).is_some_and(|record| !record.has_stable_owner())
     }
 
     /// The name of its records of data. A volume that binds a path is recorded as that path.
     #[must_use]
-    pub fn record_name(&self, view: &NodeView) -> String {
+    pub fn record_name(&self, view: &BaseView) -> String {
         let volumes = view.projects.values().flat_map(|project| project.volumes.values());
         let mut own = volumes.filter(|volume| volume.name == self.as_str());
         own.find_map(|volume| volume.bind_source()).map_or_else(|| self.to_string(), lexical::clean)
@@ -86,13 +86,13 @@ impl BackupSource {
 
     /// The record of the data on a node.
     #[must_use]
-    pub fn record<'a>(&self, view: &'a NodeView, node: NodeId) -> Option<&'a DataRecord> {
+    pub fn record<'a>(&self, view: &'a BaseView, node: NodeId) -> Option<&'a DataRecord> {
         view.state.data(&self.record_name(view), node).map(AsRef::as_ref)
     }
 
     /// The nodes that had the data, and on which it is lost. They need not be members.
     #[must_use]
-    pub fn lost_on(&self, view: &NodeView) -> BTreeSet<NodeId> {
+    pub fn lost_on(&self, view: &BaseView) -> BTreeSet<NodeId> {
         let name = self.record_name(view);
         let keys = view.state.data_named(&name).map(|(key, _)| key);
         keys.filter(|key| view.state.data_loss(key).is_some()).map(|key| key.node).collect()
@@ -103,7 +103,7 @@ impl BackupSource {
     /// advertise the data count if there is no record and no such container on a living node, as their copy may be
     /// outdated.
     #[must_use]
-    pub fn holders(&self, view: &NodeView) -> BTreeSet<NodeId> {
+    pub fn holders(&self, view: &BaseView) -> BTreeSet<NodeId> {
         let owner = view.state.volume(self.as_str()).map(|record| record.owner);
         if let Some(owner) = owner.filter(|owner| !view.state.has_left(*owner)) {
             return [owner].into();
@@ -169,7 +169,7 @@ pub struct ConfiguredBackup<'a> {
 
 impl<'a> ConfiguredBackup<'a> {
     /// The backups of all deployments.
-    pub fn all(view: &'a NodeView) -> impl Iterator<Item = Self> {
+    pub fn all(view: &'a BaseView) -> impl Iterator<Item = Self> {
         let is_removed = |name: &ProjectName| {
             view.state.deployments().get(name).is_none_or(|record| record.removal.is_some())
         };
@@ -181,7 +181,7 @@ impl<'a> ConfiguredBackup<'a> {
     /// The backup of the group's volume that a name stands for.
     #[must_use]
     #[doc(hidden)]
-    pub fn of_group(view: &'a NodeView, name: &str) -> Option<Self> {
+    pub fn of_group(view: &'a BaseView, name: &str) -> Option<Self> {
         let volume = view.group_volume(name)?;
         Self::of_project(volume.project).find(|backup| backup.source.as_str() == volume.spec.name)
     }
@@ -226,7 +226,7 @@ impl<'a> ConfiguredBackup<'a> {
     /// Whether a scheduled backup of this data should have succeeded more than six hours ago. Data that has always been
     /// empty needs none.
     #[must_use]
-    pub fn is_overdue(&self, view: &NodeView, data: &DataRecord, now: WallTime) -> bool {
+    pub fn is_overdue(&self, view: &BaseView, data: &DataRecord, now: WallTime) -> bool {
         const GRACE_PERIOD_MS: u64 = 6 * 60 * 60 * 1000;
         let deployment = view.state.deployments().get(&self.project.name);
         let since = self.last_success(view, data).or(deployment.map(|record| record.updated));

@@ -4,14 +4,14 @@ use fizz_cluster::state::{ContainerRecord, DataKey, DataRecord};
 use fizz_model::{GroupName, Millis, NodeId, WallTime, spec::replica_volume_name};
 
 use super::backups::{BackupSource, ConfiguredBackup};
-use crate::{GroupVolume, NodeView};
+use crate::{BaseView, GroupVolume};
 
 /// How far apart the members of a group may stop, and still count as stopped together.
 const STOP_TIME_MAX: Millis = Millis::from_secs(2 * 60);
 
 /// Whether the data of a member may lack writes. Only its health check says that it has them, unless the whole group has
 /// stopped at once.
-fn may_be_outdated(view: &NodeView, member: &ContainerRecord) -> bool {
+fn may_be_outdated(view: &BaseView, member: &ContainerRecord) -> bool {
     let group_of = |container: &ContainerRecord| {
         let project = view.projects.get(&container.service.project)?;
         project.services.get(&container.service.service)?.x_fizz.group.as_ref()
@@ -31,7 +31,7 @@ fn may_be_outdated(view: &NodeView, member: &ContainerRecord) -> bool {
 /// The member whose data is backed up: the first that is healthy. In a stopped group it is the one that stopped first, as
 /// that was the primary. Another one may not have been healthy.
 fn best_member<'a>(
-    view: &NodeView,
+    view: &BaseView,
     members: impl Iterator<Item = &'a ContainerRecord>,
 ) -> Option<&'a ContainerRecord> {
     let living = members.filter(|member| !view.is_dead(member.node));
@@ -44,7 +44,7 @@ fn best_member<'a>(
 impl GroupVolume<'_> {
     /// The member's volume that is backed up for the whole group. `node` limits the choice.
     #[must_use]
-    pub fn member_to_back_up(&self, view: &NodeView, node: Option<NodeId>) -> Option<DataKey> {
+    pub fn member_to_back_up(&self, view: &BaseView, node: Option<NodeId>) -> Option<DataKey> {
         let service = self.service_key();
         let mut intact = self.intact_data();
         intact.retain(|key| !view.is_dead(key.node) && node.is_none_or(|node| node == key.node));
@@ -66,7 +66,7 @@ impl BackupSource {
     /// Whether a member of a group mounts it.
     #[must_use]
     #[doc(hidden)]
-    pub fn is_of_group(&self, view: &NodeView) -> bool {
+    pub fn is_of_group(&self, view: &BaseView) -> bool {
         view.projects.values().any(|project| {
             let mut specs =
                 self.services(project).filter_map(|key| project.services.get(&key.service));
@@ -77,7 +77,7 @@ impl BackupSource {
     /// Whether it is the data of a group's member on this node, and may lack writes that the other members have.
     #[must_use]
     #[doc(hidden)]
-    pub fn may_be_outdated(&self, view: &NodeView) -> bool {
+    pub fn may_be_outdated(&self, view: &BaseView) -> bool {
         if !self.is_of_group(view) {
             return false;
         }
@@ -102,7 +102,7 @@ impl ConfiguredBackup<'_> {
     /// Whether another member of its group makes the scheduled backups instead of the one on this node.
     #[must_use]
     #[doc(hidden)]
-    pub fn is_left_to_other_member(&self, view: &NodeView, node: NodeId) -> bool {
+    pub fn is_left_to_other_member(&self, view: &BaseView, node: NodeId) -> bool {
         let equivalents = self.equivalents(view);
         let containers = view.state.containers().map(AsRef::as_ref);
         let members =
@@ -115,7 +115,7 @@ impl ConfiguredBackup<'_> {
     /// up.
     #[must_use]
     #[doc(hidden)]
-    pub fn last_success(&self, view: &NodeView, data: &DataRecord) -> Option<WallTime> {
+    pub fn last_success(&self, view: &BaseView, data: &DataRecord) -> Option<WallTime> {
         let equivalents = self.equivalents(view);
         if equivalents.is_empty() {
             return data.backup.last_success;
@@ -132,7 +132,7 @@ impl ConfiguredBackup<'_> {
     }
 
     /// The scheduled backups of the members of its group to the same repository, including itself. Empty without a group.
-    fn equivalents<'v>(&self, view: &'v NodeView) -> Vec<ConfiguredBackup<'v>> {
+    fn equivalents<'v>(&self, view: &'v BaseView) -> Vec<ConfiguredBackup<'v>> {
         let Some(group) = self.group() else { return vec![] };
         let all = ConfiguredBackup::all(view).filter(|other| {
             other.project.name == self.project.name
@@ -150,7 +150,7 @@ impl ConfiguredBackup<'_> {
     }
 
     /// Whether a container is the member that has the data.
-    fn is_of(&self, view: &NodeView, container: &ContainerRecord) -> bool {
+    fn is_of(&self, view: &BaseView, container: &ContainerRecord) -> bool {
         let spec = self.project.services.get(&container.service.service);
         container.one_off.is_none()
             && spec.is_some_and(|spec| spec.x_fizz.group.is_some())

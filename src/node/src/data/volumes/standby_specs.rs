@@ -123,7 +123,7 @@ mod tests {
             let record = NodeRecord::without_machine_facts(name, *node_state, WallTime(0));
             assert!(
                 !state
-                    .write(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(1))
+                    .write_change(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(1))
                     .is_empty()
             );
         }

@@ -227,8 +227,8 @@ impl Harness {
         let mut state = (*view.state).clone();
         let mut record = (**state.deployments().get(&shop()).unwrap()).clone();
         record.model = "of a later version".into();
-        let update =
-            state.write(state::Change::Deployment(shop(), Some(Arc::new(record))), self.now.wall);
+        let update = state
+            .write_change(state::Change::Deployment(shop(), Some(Arc::new(record))), self.now.wall);
         self.persist(&[update]);
         self.restart_daemon();
     }
@@ -240,7 +240,7 @@ impl Harness {
         let mut record = (**state.services().get(&key).unwrap()).clone();
         record.template.definition = r#"{"image": ["of a later version"]}"#.into();
         let update =
-            state.write(state::Change::Service(key, Some(Arc::new(record))), self.now.wall);
+            state.write_change(state::Change::Service(key, Some(Arc::new(record))), self.now.wall);
         self.persist(&[update]);
         self.restart_daemon();
     }
@@ -252,7 +252,7 @@ impl Harness {
 
     /// Reports the same finding for all recorded data.
     pub(crate) fn report_data(&mut self, finding: &state::DataFinding) {
-        let state = self.view().state;
+        let state = self.view().base.state;
         let findings = state
             .all_data()
             .map(|(key, record)| (key.name.clone(), (record.since, finding.clone())));
@@ -262,7 +262,7 @@ impl Harness {
 
     /// Writes updates to the simulated disk.
     pub(super) fn persist(&mut self, updates: &[StateUpdate]) {
-        self.update_sizes.extend(updates.iter().map(|update| update.writes().len()));
+        self.update_sizes.extend(updates.iter().map(|update| update.new_writes().len()));
         for row in updates.iter().flat_map(|update| state::encode_rows(update).unwrap()) {
             match row.value {
                 Some(value) => self.disk_rows.insert(row.key, value),
@@ -288,7 +288,8 @@ impl Harness {
     /// Stops a container, as `docker stop` does.
     pub(crate) fn stop_externally(&mut self, name: &str) {
         let ended_at = WallTime(self.now.wall.0 + 1);
-        self.node.note_runtime_request(self.record(name).id, crate::RuntimeRequest::Stop(ended_at));
+        let request = crate::RuntimeRequest::Stop(ended_at);
+        self.events.push_back(Event::RuntimeRequested(self.record(name).id, request));
         self.exit_container(name, 143);
     }
 
@@ -305,7 +306,8 @@ impl Harness {
     /// Reports that `docker start` has failed.
     pub(crate) fn fail_external_start(&mut self, name: &str) {
         let record = self.record(name);
-        self.node.note_runtime_request(record.id, crate::RuntimeRequest::FailedStart);
+        self.events
+            .push_back(Event::RuntimeRequested(record.id, crate::RuntimeRequest::FailedStart));
         self.report_container(&record.runtime_id.unwrap());
         self.handle_events();
     }

@@ -385,7 +385,7 @@ impl Harness {
             });
         let configs = String::from_utf8(configs.flatten().copied().collect()).unwrap();
         self.configs.insert(launch.name.to_string(), configs);
-        let state = self.view().state;
+        let state = self.view().base.state;
         let secrets = launch.spec.secrets.iter().map(|mount| {
             let spec = &launch.project.secrets[&mount.source];
             let value = secret_of_container(&state, &launch.service, &mount.source, spec);

@@ -15,7 +15,7 @@ impl Harness {
 
     /// The replicated services, deployments and containers as text.
     pub(crate) fn replicated_state(&self) -> String {
-        let state = self.view().state;
+        let state = self.view().base.state;
         let containers: Vec<_> = state.containers().collect();
         format!("{:?} {:?} {containers:?}", state.services(), state.deployments())
     }

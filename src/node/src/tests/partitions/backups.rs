@@ -57,7 +57,7 @@ fn a_node_that_joins_with_the_name_of_a_saved_one_gets_its_settings() {
         settings: settings.clone(),
         ..without_machine_facts("attic", NodeState::Left)
     };
-    drop(state.write(Change::Node(NodeId(90), Some(Arc::new(saved))), now.wall));
+    drop(state.write_change(Change::Node(NodeId(90), Some(Arc::new(saved))), now.wall));
     let mut node =
         Node::new(NodeId(1), without_machine_facts("cellar", NodeState::Alive), state, 1);
     for (id, name, expected) in [(2, "attic", settings), (3, "barn", NodeSettings::default())] {

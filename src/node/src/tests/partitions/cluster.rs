@@ -115,12 +115,12 @@ impl Cluster {
         for index in 0..nodes {
             let mut state = ClusterState::new(WriterId(index as u64 + 1));
             let node = Change::Node(id(index), Some(Arc::new(record(index))));
-            writes.extend(state.write(node, now.wall).writes().iter().cloned());
+            writes.extend(state.write_change(node, now.wall).new_writes().iter().cloned());
             states.push(state);
         }
         for state in &mut states {
             for write in &writes {
-                drop(state.apply(write.clone(), now.wall));
+                drop(state.apply_write(write.clone(), now.wall));
             }
         }
         let machines = states.into_iter().enumerate().map(|(index, state)| Machine {
@@ -411,7 +411,7 @@ impl Cluster {
         let now = self.wall();
         let saved = NodeRecord::without_machine_facts(name.parse().unwrap(), NodeState::Left, now);
         let change = Change::Node(NodeId(u128::MAX), Some(Arc::new(saved)));
-        drop(self.machines[index].state.write(change, now));
+        drop(self.machines[index].state.write_change(change, now));
         self.boot(index);
     }
 
@@ -717,7 +717,7 @@ impl Cluster {
         let node = self.machines[sender].node.as_ref();
         let state = if is_connected { node.map(|node| node.state().clone()) } else { None };
         let fetched = state.map(|state| {
-            let writes = state.delta_since(&fetch.version_vector).collect();
+            let writes = state.writes_since(&fetch.version_vector).collect();
             self.schedule(LATENCY, index, Event::WritesFetched(fetch.from, writes));
             Fetched::Delta(state.version_vector().clone())
         });

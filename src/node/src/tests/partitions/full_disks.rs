@@ -87,7 +87,7 @@ fn replicas_that_wait_for_a_canary_stay() {
     let mut cluster = cluster_with(EncodingVersion::NEWEST);
     cluster.up(1, with_canary("web:1"));
     cluster.advance(10_000);
-    let state = cluster.view(0).state;
+    let state = cluster.view(0).base.state;
     let last = state.containers().find(|container| container.slot.0 == 3).unwrap();
     let index = (0..3).find(|index| cluster.view(*index).me == last.node).unwrap();
     cluster.report_full_disk(index, true);

@@ -114,7 +114,7 @@ fn revert(copies: Option<BTreeSet<DataKey>>) -> Request {
 
 /// Ends the tasks of a node with this result, and returns them.
 fn finish(cluster: &mut Cluster, node: usize, result: Result<WallTime, String>) -> Vec<VolumeTask> {
-    let tasks = cluster.view(node).volume_tasks;
+    let tasks = cluster.view(node).base.volume_tasks;
     for task in tasks.clone() {
         cluster.request(node, volume(VolumeRequest::Finished(task, result.clone())));
     }

@@ -44,7 +44,7 @@ fn deployment(model: Value) -> Request {
 
 /// The names of the containers that have restarted, in the order of their restarts.
 fn restarted(cluster: &Cluster) -> Vec<String> {
-    let state = cluster.view(0).state;
+    let state = cluster.view(0).base.state;
     let mut containers: Vec<_> = state.containers().filter(|it| it.restart_count > 0).collect();
     containers.sort_by_key(|it| it.state_since);
     containers.iter().map(|it| it.name.to_string()).collect()
@@ -169,7 +169,7 @@ fn one_replica_stays_stopped_until_it_is_started() {
     for verb in [ServiceVerb::Start, ServiceVerb::RestartReplica(Slot(2), None)] {
         cluster.request(0, command(&["web"], ServiceVerb::StopReplica(Slot(2), None)));
         cluster.advance(30_000);
-        let state = cluster.view(1).state;
+        let state = cluster.view(1).base.state;
         let stopped = state.containers().filter(|it| it.state == ContainerState::Stopped);
         assert_eq!(stopped.map(|it| it.slot).collect::<Vec<_>>(), [Slot(2)]);
         assert!(cluster.is_ready(1));

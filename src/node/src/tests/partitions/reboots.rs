@@ -162,7 +162,7 @@ fn every_node_says_that_a_stopped_member_waits_for_the_reboot() {
     }
     assert_eq!(machines.cluster.running(), [1, 2], "{}", machines.cluster.describe());
     for node in 0..NODES {
-        let activities = machines.cluster.view(node).activities;
+        let activities = machines.cluster.view(node).base.activities;
         let texts: Vec<String> = activities.values().map(crate::Activity::describe).collect();
         assert_eq!(texts, ["waiting for the reboot of node n0"], "n{node}");
     }

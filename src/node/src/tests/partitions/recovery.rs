@@ -76,7 +76,7 @@ fn replicas_on_one_node_are_reported_and_spread_out_after_an_uncordon() {
     cluster.drain(1);
     cluster.up(0, json!({"web": service(json!({"deploy": {"replicas": 2}}))}));
     let reported =
-        |cluster: &Cluster| Vec::from_iter(cluster.view(0).services_on_one_node.into_values());
+        |cluster: &Cluster| Vec::from_iter(cluster.view(0).base.services_on_one_node.into_values());
     cluster.advance(30_000);
     assert_eq!((cluster.running(), reported(&cluster)), (vec![0, 0], vec![]));
     cluster.uncordon(1);
@@ -150,7 +150,7 @@ fn a_reboot_fails_a_rollout_only_if_the_container_may_not_start_again() {
         cluster.power_off(0);
         cluster.boot(0);
         cluster.advance(60_000);
-        let state = cluster.view(0).state;
+        let state = cluster.view(0).base.state;
         let stages = Vec::from_iter(state.services().iter().map(|(_, it)| it.rollout.stage));
         assert_eq!(stages, [stage], "{}", cluster.describe());
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::cluster::Cluster;
 use crate::{
-    DownRequest, RecordRequest, Request, ServiceVerb,
+    DownRequest, RecordCheck, RecordRequest, Request, ServiceVerb,
     sources::{SourceRequest, next_failure},
     tests::harness::sealed,
 };
@@ -182,7 +182,7 @@ fn a_pause_that_one_node_is_asked_for_delays_all_checks_of_that_registry() {
     };
     let series = cluster.view(0).followed_images()[0].series.to_string();
     let change = Change::ImageCheck(series, Some(Arc::new(check)));
-    let request = RecordRequest { change, feature: IMAGE_UPDATES, check: |_, _, _| Ok(()) };
+    let request = RecordRequest { change, feature: IMAGE_UPDATES, check: RecordCheck::None };
     cluster.request(0, Request::Record(Box::new(request)));
     cluster.advance(1_000);
     assert_eq!(due_checks(&cluster, WallTime(end.0 - 1)), ["b.example/one:1"]);

@@ -77,7 +77,7 @@ fn a_service_of_a_dead_node_starts_where_its_bound_volume_is_restored() {
 
 /// Reports the result of the task for a holder: a copy, or that it could not start the service.
 fn report_copy(cluster: &mut Cluster, holder: NodeId, is_suitable: bool) {
-    let mut tasks = cluster.view(0).volume_tasks.into_iter();
+    let mut tasks = cluster.view(0).base.volume_tasks.into_iter();
     let task =
         tasks.find(|it| matches!(it.action, VolumeAction::Refresh { to, .. } if to == holder));
     let request = if is_suitable {
@@ -144,7 +144,7 @@ fn a_holder_that_could_not_start_the_services_lets_another_one_take_over() {
     cluster.request(0, Request::Deploy(Box::new(request)));
     cluster.advance(60_000);
     let finish = |cluster: &mut Cluster, node, is_task: &dyn Fn(&VolumeAction) -> bool, result| {
-        let task = cluster.view(node).volume_tasks.into_iter().find(|it| is_task(&it.action));
+        let task = cluster.view(node).base.volume_tasks.into_iter().find(|it| is_task(&it.action));
         let finished = VolumeRequest::Finished(task.unwrap(), result);
         cluster.request(node, Request::Volume(Box::new(finished)));
         cluster.advance(5_000);

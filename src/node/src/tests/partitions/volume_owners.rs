@@ -41,7 +41,7 @@ fn plan_of_three_replicas(cluster: &mut Cluster) -> String {
 
 /// Reports that a node has done its task for the cache's volume.
 fn finish_task(cluster: &mut Cluster, node: usize, is_task: fn(&VolumeAction) -> bool) {
-    let mut tasks = cluster.view(node).volume_tasks.into_iter();
+    let mut tasks = cluster.view(node).base.volume_tasks.into_iter();
     let task = tasks.find(|task| task.group == ["shop_cache"] && is_task(&task.action)).unwrap();
     let finished = VolumeRequest::Finished(task, Ok(cluster.wall()));
     cluster.request(node, Request::Volume(Box::new(finished)));
@@ -73,7 +73,7 @@ fn clusters_with_copies() -> [(Cluster, usize); 2] {
 fn replicas_spread_once_their_volume_gets_no_more_standby_copies() {
     for (mut cluster, holder) in clusters_with_copies() {
         up(&mut cluster, service("cache", "none", 3), &json!({}));
-        let state = cluster.view(0).state;
+        let state = cluster.view(0).base.state;
         assert_eq!(state.volume("shop_data").unwrap().group, ["shop_data"]);
         let (_, cache) = state.services().iter().next().unwrap();
         assert!([2, 3].iter().all(|slot| cache.target_nodes.keys().any(|it| it.0 == *slot)));
@@ -127,7 +127,7 @@ fn owner_of_cache(cluster: &Cluster, node: usize) -> Option<NodeId> {
 /// Completes the copies of the cache's volume, and lets a holder take over without any other node learning of it. The
 /// owner and that holder are then off.
 fn take_over_unseen(cluster: &mut Cluster, holder: usize) {
-    for task in cluster.view(0).volume_tasks {
+    for task in cluster.view(0).base.volume_tasks {
         if task.group == ["shop_cache"] && matches!(task.action, VolumeAction::Refresh { .. }) {
             let finished = VolumeRequest::Finished(task, Ok(cluster.wall()));
             cluster.request(0, Request::Volume(Box::new(finished)));
@@ -215,7 +215,7 @@ fn a_dead_holder_is_dropped_in_one_term_for_the_whole_group() {
         json!({"type": "ext4", "device": "/dev/sdb"});
     cluster.request(0, Request::Deploy(Box::new(request)));
     cluster.advance(120_000);
-    let state = cluster.view(0).state;
+    let state = cluster.view(0).base.state;
     let data = state.volume("shop_data").unwrap();
     assert!(data.standby.is_empty() && data.term.number > 0, "{data:?}");
     assert_eq!(state.volume("shop_cache").unwrap().term, data.term);
