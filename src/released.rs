@@ -15,13 +15,14 @@ pub mod access {
 
 pub mod alerts {
     pub use fizz_alerts::{
-        Assessment, Condition, Deadlines, Destination, EVERYTHING, Email, LocalFacts, MailRoute,
-        Message, Outbox, PROXY_LISTENER, PortState, Rejection, Report, Run, Server, Tracker,
-        Transition, Undelivered, covers, missing_port, servers, sort_by_urgency,
+        Assessment, Condition, Deadlines, Destination, EVERYTHING, Email, MailRoute, Message,
+        Outbox, PROXY_LISTENER, PortState, Rejection, Report, Run, Server, Tracker, Transition,
+        Undelivered, covers, missing_port, servers, sort_by_urgency,
     };
     #[doc(hidden)]
     pub use fizz_alerts::{MailSecurity, RequestCounts, TakenPort};
     pub use fizz_compat::alerts::{Evidence, assess, conditions, notices};
+    pub use fizz_compat::disks::LocalFacts;
 }
 
 pub mod api {
@@ -145,16 +146,17 @@ pub mod daemon {
 }
 
 pub mod doctor {
+    pub use fizz_compat::disks::{Facts, FileSystem, examine};
     #[doc(hidden)]
     pub use fizz_doctor::Failure;
     pub use fizz_doctor::{
         BackupFacts, BlockingChain, BpfFacts, CertificateProblem, Check, ClockFacts, DataFacts,
-        DnsFacts, DnsServerStatus, FactResult, Facts, FederationFacts, FileServerFacts, FileSystem,
-        Finding, ForwardingFacts, HeldCopy, Holder, HttpFacts, IdentityFacts, LinkFacts,
-        LinkProblem, LostData, MeshMode, MeshPath, MtuFacts, NetfilterHook as Hook, Peer,
-        PeerReport, PortClients, PortFacts, RangeFacts, Resolver, Route, RuntimeFacts,
-        RuntimeProbe, Severity, TaskState, VolumeBackupFacts, WireguardFacts, blocking_chains,
-        examine, legacy_blocking_chains, restricting_rules,
+        DnsFacts, DnsServerStatus, FactResult, FederationFacts, FileServerFacts, Finding,
+        ForwardingFacts, HeldCopy, Holder, HttpFacts, IdentityFacts, LinkFacts, LinkProblem,
+        LostData, MeshMode, MeshPath, MtuFacts, NetfilterHook as Hook, Peer, PeerReport,
+        PortClients, PortFacts, RangeFacts, Resolver, Route, RuntimeFacts, RuntimeProbe, Severity,
+        TaskState, VolumeBackupFacts, WireguardFacts, blocking_chains, legacy_blocking_chains,
+        restricting_rules,
     };
 }
 
@@ -256,6 +258,7 @@ pub mod network {
 }
 
 pub mod node {
+    pub use fizz_compat::data_findings::DataReport;
     pub use fizz_compat::node::{Effect, Event, Node, RecordRequest, Request, Response};
     pub use fizz_compat::stored_texts::{NO_RUNTIME, OUT_OF_MEMORY, ROLLOUT_ABORTED};
     pub use fizz_node::BaseView as NodeView;
@@ -263,11 +266,11 @@ pub mod node {
         Activity, AdmitNodeRequest, AnonymousMounts, ApiEvent, BackupSource, CERTIFICATES,
         CLUSTER_IMAGES, CertificateRequest, CertificateSource, ChannelAction, ChannelRequest,
         CheckResult, ClusterConfig, ClusterView, ConfiguredBackup, DataChange, DataEffect,
-        DataLocation, DataReport, DataSurvey, DeployRequest, DeploymentPlan, DownRequest,
-        EXTERNAL_SECRETS, EventSubject, Failure, FederationRequest, FederationSnapshot, Fetch,
-        FieldError, GatewayStatus, GroupStatus, GroupWait, HTTP_ROUTES, HealthCheckResult,
-        HttpsHost, IngressHealth, Issuer, KeptSnapshot, KeyRotation, LastContact, Launch,
-        LinkState, LockRequest, MemberStatus, MeshConfig, MigrateToOverlayRequest, NOTIFICATIONS,
+        DataLocation, DataSurvey, DeployRequest, DeploymentPlan, DownRequest, EXTERNAL_SECRETS,
+        EventSubject, Failure, FederationRequest, FederationSnapshot, Fetch, FieldError,
+        GatewayStatus, GroupStatus, GroupWait, HTTP_ROUTES, HealthCheckResult, HttpsHost,
+        IngressHealth, Issuer, KeptSnapshot, KeyRotation, LastContact, Launch, LinkState,
+        LockRequest, MemberStatus, MeshConfig, MigrateToOverlayRequest, NOTIFICATIONS,
         NodeBoundService, NodeInventory, Now, ORDER_TIME_MAX, Observation, OrderError,
         ParsedCompose, PlacementExplanation, Placements, PlannedAction, PlannedService,
         ROUTE_FILTERS, Refusal, RemovedImages, ReplaceReason, RequestId, RollbackRequest,
@@ -402,26 +405,26 @@ pub mod secrets {
 
 pub mod state {
     pub use fizz_cluster::state::released::{
-        Change, ChangedRecord, Collection, RecordKey, Write, decode_write, decode_writes,
-        encode_write, encode_write_in,
+        Change, ChangedRecord, Collection, DataFinding, RecordKey, Write, decode_write,
+        decode_writes, encode_write, encode_write_in,
     };
     pub use fizz_cluster::state::{
         Admission, AlertNews, AppliedStarts, ApplyOutcome, Availability, BUCKETS, BackupRepository,
         BackupStatus, BucketSet, CLOUD_DOTS_MAX, CONSOLE_SERVICE, CertificateId, CertificateInfo,
         CertificateKind, CertificateRecord, ChannelFailure, ChannelRecord, ClusterState,
         CodecError, ConsoleRecord, ContainerRecord, CopyProgress, DATA_RECORDS, DataCondition,
-        DataFinding, DataIdentity, DataKey, DataKind, DataLoss, DataRecord, DeliveryKey,
-        DeliveryRecord, DeploymentRecord, DesiredState, Digest, Dot, DottedMap, EncodingVersion,
-        FEDERATION, Feature, GATEWAYS, GatewayRecord, GrantRecord, HybridClock,
-        INVENTORY_BYTES_MAX, ImportEndpoint, Inventory, InvitationRecord, IpAllocation, LinkSide,
-        LoginRecord, LwwMap, MeshRecord, MountedSecret, MovePhase, NeighbourRecord, NodeRecord,
-        NodeSettings, NodeUpgrade, NodesTooOld, OneOff, OrSet, OrderAttempt, OrderError,
-        OrderFailure, OrderProblem, Pairing, PairingKey, PairingRecord, Removal, RevisionKey,
-        RevisionRecord, Rollout, Row, SealedSecret, SecretPath, ServiceRecord, Sibling,
-        SilenceRecord, Stage, Stamp, StandbyCopy, StandbyRecord, StateUpdate, Template, Term,
-        UnreadableWrites, UpgradeRecord, UpgradeStage, VECTOR_BYTES_MAX, VersionVector, VolumeMove,
-        VolumeRecord, WRITE_BYTES_MAX, WriterId, bucket_of, decode_dot, decode_inventory,
-        decode_row, decode_vector, encode_inventory, encode_rows, encode_vector,
+        DataIdentity, DataKey, DataKind, DataLoss, DataRecord, DeliveryKey, DeliveryRecord,
+        DeploymentRecord, DesiredState, Digest, Dot, DottedMap, EncodingVersion, FEDERATION,
+        Feature, GATEWAYS, GatewayRecord, GrantRecord, HybridClock, INVENTORY_BYTES_MAX,
+        ImportEndpoint, Inventory, InvitationRecord, IpAllocation, LinkSide, LoginRecord, LwwMap,
+        MeshRecord, MountedSecret, MovePhase, NeighbourRecord, NodeRecord, NodeSettings,
+        NodeUpgrade, NodesTooOld, OneOff, OrSet, OrderAttempt, OrderError, OrderFailure,
+        OrderProblem, Pairing, PairingKey, PairingRecord, Removal, RevisionKey, RevisionRecord,
+        Rollout, Row, SealedSecret, SecretPath, ServiceRecord, Sibling, SilenceRecord, Stage,
+        Stamp, StandbyCopy, StandbyRecord, StateUpdate, Template, Term, UnreadableWrites,
+        UpgradeRecord, UpgradeStage, VECTOR_BYTES_MAX, VersionVector, VolumeMove, VolumeRecord,
+        WRITE_BYTES_MAX, WriterId, bucket_of, decode_dot, decode_inventory, decode_row,
+        decode_vector, encode_inventory, encode_rows, encode_vector,
     };
     #[doc(hidden)]
     pub use fizz_cluster::state::{
@@ -444,7 +447,7 @@ pub mod storage {
     }
 
     pub mod probe {
-        pub use fizz_storage::probe::{probe_path, probe_volume};
+        pub use fizz_compat::data_findings::{probe_path, probe_volume};
     }
 
     pub mod restic {

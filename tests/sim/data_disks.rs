@@ -109,7 +109,7 @@ impl Places {
             None => DataFinding::Missing,
             Some(Place { identity, has_content: true, .. }) => DataFinding::Filled(identity),
             Some(Place { identity, changed, .. }) => {
-                DataFinding::Empty { identity, since: changed }
+                DataFinding::Empty { identity, emptied_at: Some(changed) }
             }
         }
     }
@@ -178,7 +178,7 @@ impl Simulation {
         let (me, view) = (machine.id, machine.run.as_ref().ok_or("no daemon")?.view.clone());
         let places = self.places(index);
         let records = || names.iter().filter_map(|name| Some((name, view.data(name, me)?)));
-        let loss = records().find_map(|(name, record)| record.mismatch(&places.finding(name)));
+        let loss = records().find_map(|(name, record)| record.loss_in(&places.finding(name)));
         let findings =
             records().map(|(name, record)| (name.clone(), (record.since, places.finding(name))));
         let report = Box::new(DataReport { findings: findings.collect(), survey: None });

@@ -5,13 +5,13 @@ use std::{
     sync::Arc,
 };
 
-use fizz_alerts::{Assessment, Condition, LocalFacts, PortState, RequestCounts, Run, TakenPort};
+use fizz_alerts::{Assessment, Condition, PortState, RequestCounts, Run, TakenPort};
 use fizz_doctor::{Failure, TaskState};
 use fizz_model::{ContainerId, MonotonicTime, ServiceKey, WallTime};
 use fizz_node::{BaseView, HealthCheckResult};
 use fizz_wire::{Certificate, Gateway};
 
-use crate::node::inner_view;
+use crate::{disks::LocalFacts, node::inner_view};
 
 /// The state of everything in the cluster, with the problems that only this node can see.
 #[must_use]
@@ -24,7 +24,7 @@ pub fn assess(
 ) -> Assessment {
     let mut view = inner_view(view);
     view.missing_replicas.clone_from(&evidence.missing_replicas);
-    fizz_alerts::assess(&view, certificates, facts, &evidence.inner, now)
+    fizz_alerts::assess(&view, certificates, &facts.to_inner(), &evidence.inner, now)
 }
 
 /// The problems that [`assess`] finds without any evidence.

@@ -17,9 +17,13 @@ mod conversion;
 #[cfg(target_os = "linux")]
 pub mod daemon;
 #[cfg(target_os = "linux")]
+pub mod data_findings;
+#[cfg(target_os = "linux")]
+pub mod disks;
+#[cfg(target_os = "linux")]
 pub mod gossip;
 #[cfg(target_os = "linux")]
 pub mod node;
-pub mod wire;
 #[cfg(target_os = "linux")]
 pub mod stored_texts;
+pub mod wire;

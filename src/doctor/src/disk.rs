@@ -18,10 +18,23 @@ const WARNING_INODES_PERMILLE: u64 = 50;
 /// A file system that was full has recovered once it has this many times the limits of a failure.
 const RECOVERY_FACTOR: u64 = 2;
 
+/// What a node uses a file system for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskUse {
+    /// The data of the daemon or of the runtime.
+    Node,
+    /// The daemon's sockets and secrets. It is usually small, and in memory.
+    RunDirectory,
+    /// Only the data of services.
+    Services,
+}
+
 /// A file system to which the daemon, the runtime or a service writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileSystem {
-    /// What is stored there, such as `the daemon's data`.
+    /// What the node uses it for.
+    pub used_for: DiskUse,
+    /// What is stored there, as text for users, such as `the daemon's data`.
     pub contents: &'static str,
     /// The path of the directory.
     pub path: String,
@@ -65,21 +78,15 @@ fn is_low((free, total): (u64, u64), free_min: u64, permille: u64) -> bool {
 }
 
 impl FileSystem {
-    /// The `contents` of a file system that only services write to.
-    #[doc(hidden)]
-    pub const SERVICE_DATA: &'static str = "a service's data";
-
     /// Whether only services write to it, and neither the daemon nor the runtime.
     #[must_use]
-    #[doc(hidden)]
     pub fn has_only_service_data(&self) -> bool {
-        self.contents == Self::SERVICE_DATA
+        self.used_for == DiskUse::Services
     }
 
     /// Whether it is full or read-only. One that `was_full` needs a margin, so that the answer does not alternate while
     /// its free space is near the limit.
     #[must_use]
-    #[doc(hidden)]
     pub fn is_full(&self, was_full: bool) -> bool {
         let factor = if was_full { RECOVERY_FACTOR } else { 1 };
         self.is_read_only
@@ -188,6 +195,7 @@ mod tests {
 
     fn run_check(change: impl FnOnce(&mut FileSystem)) -> Check {
         let mut file_system = FileSystem {
+            used_for: DiskUse::Node,
             contents: "the daemon's data",
             path: "/var/lib/fizz".to_owned(),
             setting: Some("data_dir"),
@@ -225,6 +233,7 @@ mod tests {
 
     fn disk(free_bytes: u64, free_inodes: u64) -> FileSystem {
         FileSystem {
+            used_for: DiskUse::Node,
             contents: "images and containers",
             path: "/var/lib/docker".to_owned(),
             setting: None,

@@ -33,7 +33,7 @@ pub use backups::{BackupFacts, VolumeBackupFacts};
 pub use bpf::BpfFacts;
 pub use clock::ClockFacts;
 pub use data::{DataFacts, LostData};
-pub use disk::FileSystem;
+pub use disk::{DiskUse, FileSystem};
 pub use dns::{DnsFacts, DnsServerStatus, Resolver};
 pub use docker_user::restricting_rules;
 pub use failures::{Failure, failures};

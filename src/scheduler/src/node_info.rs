@@ -42,6 +42,11 @@ pub struct NodeInfo {
 }
 
 impl NodeInfo {
+    /// Its CPU capacity in thousandths of a core, if the node has reported it.
+    fn known_cpus_milli(&self) -> Option<u64> {
+        (self.cpus_milli != 0).then_some(self.cpus_milli)
+    }
+
     fn disk(&self) -> Disk {
         if self.local_resources.contains(&LocalResource::FullDisk.to_string()) {
             Disk::Full
@@ -229,10 +234,7 @@ impl NodeEntry {
     fn new(node_info: NodeInfo) -> Self {
         Self {
             seed: node_seed(node_info.id),
-            weight: match node_info.cpus_milli {
-                0 => ONE_CORE,
-                cpus => cpus.min(WEIGHT_MAX),
-            },
+            weight: node_info.known_cpus_milli().map_or(ONE_CORE, |cpus| cpus.min(WEIGHT_MAX)),
             architecture: architecture(&node_info.architecture),
             taken_ports_and_names: node_info
                 .local_resources

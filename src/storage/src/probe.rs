@@ -16,9 +16,6 @@ use fizz_runtime::{VolumeInfo, labels};
 use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
-/// The time of emptying of something that no container can have emptied.
-pub const NEVER_EMPTIED: WallTime = WallTime(u64::MAX);
-
 /// A directory with more entries, at all depths, has content without a further look.
 const MOUNT_POINT_ENTRIES_MAX: usize = 256;
 
@@ -87,7 +84,7 @@ pub fn probe_known_path(
     Ok(match probe_path(path)? {
         finding @ DataFinding::Filled(_) => (finding, Some(DirectoryId::of(path)?)),
         DataFinding::Empty { identity, .. } if known != Some(DirectoryId::of(path)?) => {
-            (DataFinding::Empty { identity, since: NEVER_EMPTIED }, None)
+            (DataFinding::Empty { identity, emptied_at: None }, None)
         }
         finding @ (DataFinding::Empty { .. } | DataFinding::Missing) => (finding, None),
     })
@@ -103,7 +100,7 @@ fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
     if has_content {
         return Ok(DataFinding::Filled(identity));
     }
-    Ok(DataFinding::Empty { identity, since: time_of_emptying(&fs::metadata(path)?) })
+    Ok(DataFinding::Empty { identity, emptied_at: time_of_emptying(&fs::metadata(path)?) })
 }
 
 /// The empty directories and empty files in a directory, relative to it. An engine creates these where it mounts something
@@ -136,14 +133,14 @@ pub fn possible_mount_points(root: &Path) -> Option<BTreeSet<PathBuf>> {
 
 /// When something empty lost its content. A directory that is unmodified since its creation, as on a new disk, never had
 /// any.
-fn time_of_emptying(metadata: &Metadata) -> WallTime {
+fn time_of_emptying(metadata: &Metadata) -> Option<WallTime> {
     let times = metadata.created().ok().zip(metadata.modified().ok());
     if metadata.is_dir() && times.is_some_and(|(created, modified)| created == modified) {
-        return NEVER_EMPTIED;
+        return None;
     }
     let millis =
         metadata.ctime().saturating_mul(1000).saturating_add(metadata.ctime_nsec() / 1_000_000);
-    WallTime(u64::try_from(millis).unwrap_or_default())
+    Some(WallTime(u64::try_from(millis).unwrap_or_default()))
 }
 
 /// Whether an entry of a directory is data.
@@ -208,8 +205,8 @@ mod tests {
         let was_emptied = |known| {
             set_modified(&path).unwrap();
             let (finding, filled) = probe_known_path(&path, known).unwrap();
-            let (DataFinding::Empty { since, .. }, None) = (finding, filled) else { panic!() };
-            since != NEVER_EMPTIED
+            let (DataFinding::Empty { emptied_at, .. }, None) = (finding, filled) else { panic!() };
+            emptied_at.is_some()
         };
         assert!(was_emptied(known));
         assert!(!was_emptied(None));

@@ -35,6 +35,7 @@ mod or_set;
 mod encoding_version;
 mod records;
 pub mod released;
+mod released_findings;
 mod released_forms;
 mod standby;
 mod update;

@@ -1,24 +1,36 @@
-//! The released methods and functions that take or return writes. Fizz itself uses none of them.
+//! The released methods and functions that take or return writes, or findings about data. Fizz itself uses none of them.
 //!
 //! They know the kinds of record of release 0.6. To them, a write of a newer kind is unreadable, as it is to a member of
 //! that release.
 
 use fizz_model::WallTime;
 
-pub use super::released_forms::{Change, ChangedRecord, Collection, RecordKey, Write};
 use super::{
     change as inner,
     cluster::ClusterState,
     codec_error::CodecError,
     encoding_version::EncodingVersion,
+    records::{DataLoss, DataRecord},
     unreadable_writes::UnreadableWrites,
     update::{ApplyOutcome, StateUpdate},
     vector::VersionVector,
     wire,
 };
+pub use super::{
+    released_findings::DataFinding,
+    released_forms::{Change, ChangedRecord, Collection, RecordKey, Write},
+};
 
 /// The newest encoding version in which every write has a released form.
 pub const ENCODING_VERSION: EncodingVersion = EncodingVersion(15);
+
+impl DataRecord {
+    /// Why a finding is not this data. No container may start on such a finding, and no copy may be made of it.
+    #[must_use]
+    pub fn mismatch(&self, finding: &DataFinding) -> Option<DataLoss> {
+        self.loss_in(&finding.clone().into())
+    }
+}
 
 impl ClusterState {
     /// Writes a change. It supersedes all writes of the key that this state has. The update must be durable before the

@@ -14,12 +14,12 @@ use fizz_model::{
     ContainerId, ImageId, NodeId, ObservedContainer, ProjectName, SecretsLockId, spec::HealthSpec,
 };
 use fizz_node::{
-    Activity, DataReport, Failure, HealthCheckResult, IngressHealth, NodeInventory, Observation,
-    RequestId, Underlay,
+    Activity, Failure, HealthCheckResult, IngressHealth, NodeInventory, Observation, RequestId,
+    Underlay,
 };
 
 use super::request::Request;
-use crate::conversion::released_enum;
+use crate::{conversion::released_enum, data_findings::DataReport};
 
 released_enum! {
     /// An event that a node handles.
@@ -29,7 +29,7 @@ released_enum! {
         RuntimeFound(version: Arc<str>),
         ContainersListed(list: Vec<ObservedContainer>, image_health: BTreeMap<ImageId, HealthSpec>),
         NodeInventory(inventory: NodeInventory),
-        DataReported(report: Box<DataReport>),
+        DataReported(report: Box<DataReport> as converted),
         DiskFull(is_full: bool),
         RuntimeLost(reason: Arc<str>),
         ContainerObserved(container: ContainerId, observation: Observation),

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use fizz_doctor::{FactResult, FileSystem};
+use fizz_doctor::{DiskUse, FactResult, FileSystem};
 use fizz_io::lock;
 use fizz_model::spec::{MountKind, ProjectSpec, ServiceSpec};
 use fizz_node::NodeView;
@@ -162,7 +162,8 @@ fn measure(paths: &[String]) -> Measured {
     for path in paths.iter().map(Path::new) {
         if let Ok(metadata) = fs::metadata(path)
             && !measured.contains_key(&metadata.dev())
-            && let Ok(file_system) = read_file_system(FileSystem::SERVICE_DATA, path, None)
+            && let Ok(file_system) =
+                read_file_system(DiskUse::Services, "a service's data", path, None)
         {
             measured.insert(metadata.dev(), file_system);
         }

@@ -17,7 +17,7 @@ use fizz_node::{
 use fizz_runtime::{
     KeyedLocks, Runtime, RuntimeError, VolumeInfo, anonymous_mounts, is_anonymous_volume, labels,
 };
-use fizz_storage::probe::{NEVER_EMPTIED, possible_mount_points, probe_known_path, probe_volume};
+use fizz_storage::probe::{possible_mount_points, probe_known_path, probe_volume};
 use tokio::{
     sync::{Mutex, OwnedMutexGuard, mpsc, watch},
     time::{Instant, sleep, timeout, timeout_at},
@@ -159,7 +159,7 @@ impl DataWatcher {
         let findings = self.report(&view, records.clone(), false).await?;
         for (name, record) in records.into_iter().filter(|(_, record)| record.is_needed()) {
             let loss = match findings.get(&name) {
-                Some(Ok(finding)) => record.mismatch(finding),
+                Some(Ok(finding)) => record.loss_in(finding),
                 Some(Err(error)) => return Err(format!("cannot read {name}: {error}")),
                 None => None,
             };
@@ -321,7 +321,7 @@ impl Memory {
             {
                 if self.has_only_mount_points(node, name, record).await {
                     let identity = identity.clone();
-                    let empty = DataFinding::Empty { identity, since: NEVER_EMPTIED };
+                    let empty = DataFinding::Empty { identity, emptied_at: None };
                     findings.insert(name.clone(), Ok(empty));
                 } else {
                     self.mount_points.mark_used(name, record);

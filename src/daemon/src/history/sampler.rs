@@ -8,6 +8,7 @@ use std::{
 
 use fizz_api::Http;
 use fizz_cluster::state::ContainerRecord;
+use fizz_doctor::DiskUse;
 use fizz_history::{History, SAMPLE_INTERVAL, Sample};
 use fizz_model::{ContainerId, MonotonicTime, WallTime};
 use fizz_node::NodeView;
@@ -91,9 +92,12 @@ impl Sampler {
             // All nodes measure at the same times, so that each step of a chart has the same number of samples.
             let interval = SAMPLE_INTERVAL.0;
             if let Some(mut sample) = sample {
-                let disks = self.disks.borrow().clone().into_iter().filter(|disk| {
-                    disk.setting != Some("run_dir") && !disk.has_only_service_data()
-                });
+                let disks = self
+                    .disks
+                    .borrow()
+                    .clone()
+                    .into_iter()
+                    .filter(|disk| disk.used_for == DiskUse::Node);
                 sample.node.disk_free_bytes = disks.map(|disk| disk.bytes.0).min().unwrap_or(0);
                 self.history.record_sample(WallTime(now.wall.0 / interval * interval), &sample);
             }

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fizz_doctor::{FactResult, FileSystem};
+use fizz_doctor::{DiskUse, FactResult, FileSystem};
 use nix::{
     libc,
     sys::statvfs::{FsFlags, statvfs},
@@ -30,30 +30,32 @@ pub(crate) struct FileSystems {
 /// known.
 pub(crate) fn own_file_systems(config: &Config, runtime_root: &Option<PathBuf>) -> FileSystems {
     let mut directories = vec![
-        ("the daemon's data", config.data_dir.clone(), Some("data_dir")),
-        ("sockets and secrets", config.run_dir.clone(), Some("run_dir")),
+        (DiskUse::Node, "the daemon's data", config.data_dir.clone(), Some("data_dir")),
+        (DiskUse::RunDirectory, "sockets and secrets", config.run_dir.clone(), Some("run_dir")),
     ];
     let default_roots = DEFAULT_RUNTIME_ROOTS
         .iter()
         .map(PathBuf::from)
         .filter(|path| runtime_root.is_none() && path.exists());
     let runtime_roots = runtime_root.iter().cloned().chain(default_roots);
-    directories.extend(runtime_roots.map(|root| ("images and containers", root, None)));
+    directories
+        .extend(runtime_roots.map(|root| (DiskUse::Node, "images and containers", root, None)));
     let mut devices = vec![];
     let mut file_systems = vec![];
-    for (contents, path, setting) in directories {
+    for (used_for, contents, path, setting) in directories {
         let Some(path) = path.ancestors().find(|ancestor| ancestor.exists()) else { continue };
         let device = fs::metadata(path).map(|metadata| metadata.dev());
         if device.as_ref().is_ok_and(|device| devices.contains(device)) {
             continue;
         }
         devices.extend(device);
-        file_systems.push(read_file_system(contents, path, setting));
+        file_systems.push(read_file_system(used_for, contents, path, setting));
     }
     FileSystems { measured: file_systems, devices }
 }
 
 pub(crate) fn read_file_system(
+    used_for: DiskUse,
     contents: &'static str,
     path: &Path,
     setting: Option<&'static str>,
@@ -61,6 +63,7 @@ pub(crate) fn read_file_system(
     let stats = statvfs(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let bytes = |blocks: libc::fsblkcnt_t| blocks.saturating_mul(stats.fragment_size());
     Ok(FileSystem {
+        used_for,
         contents,
         path: path.display().to_string(),
         setting,

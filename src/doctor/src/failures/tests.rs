@@ -145,6 +145,7 @@ fn healthy_facts() -> Facts {
 
 fn healthy_disk() -> FileSystem {
     FileSystem {
+        used_for: crate::DiskUse::Node,
         contents: "the daemon's data",
         path: "/var/lib/fizz".to_owned(),
         setting: None,

@@ -62,17 +62,17 @@ fn apply_finding(
     now: Now,
 ) {
     let mut record = current.clone();
-    match (current.mismatch(&finding), finding) {
+    match (current.loss_in(&finding), finding) {
         _ if current.condition == DataCondition::Released => {}
         // A revert takes the data away before it puts other data there, and may have been interrupted in between.
         (Some(_), _) if is_being_reverted(store, name) => {}
         // A service cannot have emptied a directory on a file system that it has never used.
-        (Some(DataLoss::Empty), DataFinding::Empty { identity, since })
+        (Some(DataLoss::Empty), DataFinding::Empty { identity, emptied_at })
             if current.condition == DataCondition::Present
                 && current.identity.as_ref().is_none_or(|recorded| *recorded == identity) =>
         {
-            record
-                .set_condition(condition_of_emptied(store, name, since, runs_until, now), now.wall);
+            let condition = condition_of_emptied(store, name, emptied_at, runs_until, now);
+            record.set_condition(condition, now.wall);
         }
         (Some(loss), _) => record.set_condition(DataCondition::Lost(loss), now.wall),
         (None, DataFinding::Missing) => {}
@@ -98,12 +98,12 @@ fn is_being_reverted(store: &Store, name: &str) -> bool {
     revert.is_some_and(|revert| revert.node == store.me && revert.stage == RevertStage::Pending)
 }
 
-/// The condition of used data that has been empty since a time. A service may empty its own directory, as a queue does.
+/// The condition of used data that is empty now. A service may empty its own directory, as a queue does.
 /// Data with backups or standby copies is never taken for such a directory: it is lost once no container runs with it.
 fn condition_of_emptied(
     store: &Store,
     name: &str,
-    since: WallTime,
+    emptied_at: Option<WallTime>,
     runs_until: &impl Fn(ContainerId) -> Option<WallTime>,
     now: Now,
 ) -> DataCondition {
@@ -116,7 +116,10 @@ fn condition_of_emptied(
     let is_protected = DataUsers::new(store).of(name).iter().any(|(_, data)| data.is_protected);
     match last_use {
         Some(last_use) if is_protected && last_use == now.wall => DataCondition::Present,
-        Some(last_use) if !is_protected && since <= last_use + EXIT_TIME_ERROR_MAX => {
+        Some(last_use)
+            if !is_protected
+                && emptied_at.is_some_and(|at| at <= last_use + EXIT_TIME_ERROR_MAX) =>
+        {
             DataCondition::MayBeEmpty
         }
         Some(_) | None => DataCondition::Lost(DataLoss::Empty),

@@ -107,8 +107,8 @@ pub enum DataFinding {
     Empty {
         /// What it is.
         identity: DataIdentity,
-        /// When its last entry was removed, or the greatest time if it is known to have never had one.
-        since: WallTime,
+        /// When its last entry was removed. `None` if it is known to have never had one.
+        emptied_at: Option<WallTime>,
     },
     /// It has content, or the node cannot look into it.
     Filled(DataIdentity),
@@ -184,7 +184,8 @@ impl DataRecord {
 
     /// Why a finding is not this data. No container may start on such a finding, and no copy may be made of it.
     #[must_use]
-    pub fn mismatch(&self, finding: &DataFinding) -> Option<DataLoss> {
+    #[doc(hidden)]
+    pub fn loss_in(&self, finding: &DataFinding) -> Option<DataLoss> {
         if !self.is_needed() {
             return None;
         }
@@ -353,7 +354,7 @@ mod tests {
     #[test]
     fn a_path_may_gain_a_file_system_but_not_lose_one() {
         let at = |path: &str| DataIdentity::MountPoint(path.to_owned());
-        let mismatch = |recorded, found| used(recorded).mismatch(&DataFinding::Filled(found));
+        let mismatch = |recorded, found| used(recorded).loss_in(&DataFinding::Filled(found));
         assert_eq!(mismatch(at("/"), at("/srv")), None);
         assert_eq!(mismatch(at("/srv"), DataIdentity::NetworkFileSystem), None);
         assert_eq!(mismatch(at("/srv"), at("/")), Some(DataLoss::Replaced));
@@ -364,16 +365,17 @@ mod tests {
     #[test]
     fn only_needed_data_can_be_lost() {
         let identity = DataIdentity::Volume("1".to_owned());
-        let empty = DataFinding::Empty { identity: identity.clone(), since: WallTime(2) };
+        let empty =
+            DataFinding::Empty { identity: identity.clone(), emptied_at: Some(WallTime(2)) };
         let record = used(identity);
-        assert_eq!(record.mismatch(&DataFinding::Missing), Some(DataLoss::Missing));
-        assert_eq!(record.mismatch(&empty), Some(DataLoss::Empty));
+        assert_eq!(record.loss_in(&DataFinding::Missing), Some(DataLoss::Missing));
+        assert_eq!(record.loss_in(&empty), Some(DataLoss::Empty));
         let emptied = DataRecord { condition: DataCondition::MayBeEmpty, ..record.clone() };
-        assert_eq!(emptied.mismatch(&empty), None);
-        assert_eq!(emptied.mismatch(&DataFinding::Missing), Some(DataLoss::Missing));
+        assert_eq!(emptied.loss_in(&empty), None);
+        assert_eq!(emptied.loss_in(&DataFinding::Missing), Some(DataLoss::Missing));
         let released = DataRecord { condition: DataCondition::Released, ..record.clone() };
         for record in [released, DataRecord { is_used: false, ..record }] {
-            assert_eq!(record.mismatch(&DataFinding::Missing), None);
+            assert_eq!(record.loss_in(&DataFinding::Missing), None);
         }
     }
 }
