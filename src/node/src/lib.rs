@@ -32,6 +32,7 @@ mod projects;
 pub mod reboot;
 mod refusal;
 mod rehearsal;
+mod released;
 mod request;
 mod response;
 mod secrets;
@@ -112,7 +113,8 @@ pub use upgrade::{
     requests::planned_upgrade,
 };
 pub use view::{
-    BaseView, CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Spreading, Traffic,
+    BaseView, CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Spreading,
+    TopologyChange, Traffic,
 };
 
 use fizz_cluster::{

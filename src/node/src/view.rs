@@ -100,6 +100,15 @@ pub struct BaseView {
     pub groups: Vec<GroupStatus>,
 }
 
+/// How the topologies of two views differ.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TopologyChange {
+    /// Only the containers of these projects differ.
+    OnlyContainersOf(BTreeSet<ProjectName>),
+    /// Anything may differ.
+    Any,
+}
+
 impl BaseView {
     /// A node's name, or its id if the node is not known.
     #[must_use]
@@ -155,20 +164,20 @@ impl BaseView {
         Arc::ptr_eq(&self.state, &other.state) && self.has_same_projects_and_reach(other)
     }
 
-    /// The projects whose containers differ from those of an `earlier` view. `None` if anything else in the topology may differ.
+    /// How the topology differs from that of an `earlier` view.
     #[must_use]
     #[doc(hidden)]
-    pub fn projects_with_changed_containers(
-        &self,
-        earlier: &Self,
-    ) -> Option<BTreeSet<ProjectName>> {
-        let changes = self.state.changes_since(&earlier.state)?;
+    pub fn topology_change_since(&self, earlier: &Self) -> TopologyChange {
+        let Some(changes) = self.state.changes_since(&earlier.state) else {
+            return TopologyChange::Any;
+        };
         if !changes.collections.is_empty() || !self.has_same_projects_and_reach(earlier) {
-            return None;
+            return TopologyChange::Any;
         }
         let ids = changes.containers.iter();
         let records = ids.flat_map(|id| [earlier.state.container(*id), self.state.container(*id)]);
-        Some(records.flatten().map(|record| record.service.project.clone()).collect())
+        let projects = records.flatten().map(|record| record.service.project.clone());
+        TopologyChange::OnlyContainersOf(projects.collect())
     }
 
     fn has_same_projects_and_reach(&self, other: &Self) -> bool {

@@ -14,7 +14,7 @@ use fizz_model::{
     federation::ServiceHealth,
     spec::{ForwardAuth, HttpRoute, PathMatch, RestartCondition, ServiceSpec},
 };
-use fizz_node::{NodeView, sources::webhook_path};
+use fizz_node::{NodeView, TopologyChange, sources::webhook_path};
 use fizz_proxy::{Backend, Route, Routes, WithoutBackend};
 
 use crate::config::HttpSettings;
@@ -80,8 +80,10 @@ pub(super) fn add_webhooks(routes: &mut Routes, view: &NodeView, address: Option
 /// Whether two views lead to the same routes. The topology does not tell dead nodes from unreachable ones.
 pub(super) fn are_same(earlier: &NodeView, view: &NodeView) -> bool {
     let is_same = |node| earlier.is_dead(node) == view.is_dead(node);
-    let changed = view.projects_with_changed_containers(earlier);
-    changed.is_some_and(|projects| !projects.iter().any(|project| may_have_backends(view, project)))
+    let TopologyChange::OnlyContainersOf(projects) = view.topology_change_since(earlier) else {
+        return false;
+    };
+    !projects.iter().any(|project| may_have_backends(view, project))
         && view.unreachable().all(is_same)
         && view.projects.iter().all(|(name, spec)| {
             spec.route_targets().filter(|target| target.x_fizz.is_routed()).all(|target| {
