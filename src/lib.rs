@@ -1,17 +1,19 @@
 //! Fizz is a container orchestrator with no leader. With this library, a program does what the command line does.
 //!
-//! - [`client`] connects to a daemon, plans and deploys projects, and sends any other request of the API.
+//! - [`client`] connects to a daemon, deploys projects, waits for them and takes them down. Its
+//!   [`Client`](client::Client) has a method for most operations of the API, and can send any other request.
 //! - [`compose`] loads and checks Compose files. It needs no daemon.
 //!
 //! # Deploy a project
 //!
-//! This program deploys the Compose project in its working directory, as `fizz up` does:
+//! This program deploys the Compose project in its working directory, as `fizz up --wait` does:
 //!
 //! ```no_run
 //! use std::collections::BTreeMap;
 //!
 //! use fizz::client::{
-//!     Client, DeployOptions, Error, Project, ProjectOptions, context::choice::DaemonChoice, deploy, plan,
+//!     Client, DeployOptions, Error, Project, ProjectOptions, WaitOptions, WaitOutcome,
+//!     context::choice::DaemonChoice, deploy, plan, wait,
 //! };
 //!
 //! #[tokio::main]
@@ -26,12 +28,15 @@
 //!     }
 //!
 //!     let deployed = deploy(&client, planned, &|_image, _progress| {}).await?;
-//!     println!("{} is at version {}", project.name, deployed.version);
-//!     Ok(())
+//!     match wait(&client, &deployed, &WaitOptions::default(), |_progress| {}).await? {
+//!         WaitOutcome::Ready => Ok(()),
+//!         WaitOutcome::Failed { service, reason, .. } => Err(Error::Failed(format!("{service}: {reason}"))),
+//!         outcome => Err(Error::Failed(format!("{} is not ready: {outcome:?}", project.name))),
+//!     }
 //! }
 //! ```
 //!
-//! `src/client/examples/deploy.rs` also prints the plan, warnings and the progress of images. The API's documents are in
+//! `src/client/examples/deploy.rs` also prints the plan, warnings and the progress. The API's documents are in
 //! [`client::wire`], and the names and specs that `client` and `compose` use are in [`model`].
 //!
 //! # The internals of a node
@@ -59,9 +64,11 @@ pub use released::*;
 /// The client of a Fizz daemon: typed requests to its API, and deployments as plain functions.
 pub mod client {
     pub use fizz_client::{
-        Change, Client, DeployOptions, Error, Events, Frame, HttpResponse, Lines, Notice, Notifier,
-        PlannedDeployment, Project, ProjectOptions, RequestBody, Route, Session, SessionWriter,
-        deploy::deploy, full_body, plan,
+        Change, Client, DeployOptions, DownOptions, DownOutcome, DownProgress, Error, Events,
+        FailureReason, Frame, HttpResponse, Leftover, LeftoverKind, Lines, LogOptions, Notice,
+        Notifier, PlannedDeployment, PlannedDown, Project, ProjectOptions, RequestBody, Route,
+        Session, SessionWriter, WaitOptions, WaitOutcome, WaitProgress, deploy::deploy, down::down,
+        full_body, plan, plan_down, wait::wait,
     };
 
     /// Contexts, and the connections that they describe: by a socket, by SSH or by TLS.

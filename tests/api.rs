@@ -21,6 +21,8 @@ mod harness;
 mod hostile_clients;
 #[path = "api/http.rs"]
 mod http;
+#[path = "api/library.rs"]
+mod library;
 #[path = "api/monitoring.rs"]
 mod monitoring;
 #[path = "api/no_cluster.rs"]

@@ -147,6 +147,12 @@ impl Harness {
         Self { backend, log, metrics, node_events, client, clients, directory, stop, server, node }
     }
 
+    /// A client of the library that uses the server's socket.
+    pub(crate) fn library_client(&self) -> fizz_client::Client {
+        let socket = self.directory.join("socket");
+        fizz_client::Client::for_host(&format!("unix://{}", socket.display())).unwrap()
+    }
+
     /// Sends a request as a remote client, and reads the response as far as it arrives.
     pub(crate) async fn send_remote(&self, request: Request<Full<Bytes>>) -> HttpResponse {
         exchange(self.connect_remote().await, request).await

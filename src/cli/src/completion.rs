@@ -6,12 +6,11 @@ use std::{collections::BTreeSet, time::Duration};
 use clap::{Arg, ArgMatches, Args};
 use clap_complete::Shell;
 use fizz_client::{
-    Client, Route,
+    Client,
     context::{file::DEFAULT_CONTEXT, store::ContextStore},
     project::{self, LocalFiles},
 };
 use fizz_compose::{LoadOptions, init, load, tree};
-use fizz_wire::{Deployment, Node};
 
 use super::{
     error::CliError,
@@ -200,7 +199,7 @@ impl Cursor {
                 profiles.map(str::to_owned).collect()
             }),
             NameKind::Node => {
-                let nodes = client.get::<Vec<Node>>(&Route::new(&["nodes"])).await;
+                let nodes = client.nodes().await;
                 nodes.into_iter().flatten().map(|node| node.name).collect()
             }
             NameKind::Context => {
@@ -267,7 +266,7 @@ fn is_at_cursor(matches: &ArgMatches, arg: &Arg) -> bool {
 }
 
 async fn projects(client: &Client) -> BTreeSet<String> {
-    let deployments = client.get::<Vec<Deployment>>(&Route::new(&["deployments"])).await;
+    let deployments = client.deployments().await;
     deployments.into_iter().flatten().map(|deployment| deployment.name).collect()
 }
 

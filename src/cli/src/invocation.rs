@@ -1,13 +1,11 @@
 //! What each command gets from the command line.
 
 use fizz_client::{
-    Change, Client, Project, Route,
+    Change, Client, Project,
     error::problem_lines,
     project::{self, Checkout},
 };
 use fizz_model::git::default_folder;
-
-use serde::{Serialize, de::DeserializeOwned};
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -47,31 +45,6 @@ impl Invocation {
             return change.await.map(Some);
         };
         rehearsal.record(change.plan().await)?;
-        Ok(None)
-    }
-
-    /// The same for a POST request.
-    pub(super) async fn post_change<T: DeserializeOwned>(
-        &self,
-        route: &Route,
-        body: &impl Serialize,
-    ) -> Result<Option<T>, CliError> {
-        let Some(rehearsal) = &self.rehearsal else {
-            return self.client.post(route, body).await.map(Some);
-        };
-        rehearsal.record(self.client.post(&route.of_plan(), body).await)?;
-        Ok(None)
-    }
-
-    /// The same for a DELETE request.
-    pub(super) async fn delete_change<T: DeserializeOwned>(
-        &self,
-        route: &Route,
-    ) -> Result<Option<T>, CliError> {
-        let Some(rehearsal) = &self.rehearsal else {
-            return self.client.delete(route).await.map(Some);
-        };
-        rehearsal.record(self.client.delete(&route.of_plan()).await)?;
         Ok(None)
     }
 

@@ -1,7 +1,6 @@
 //! `fizz version`: the versions of this command and of the daemon.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::Version;
 use serde_json::json;
 
@@ -31,7 +30,7 @@ pub(super) async fn version(invocation: &Invocation, args: VersionArgs) -> Resul
     if args.short {
         return output.line(client_version);
     }
-    let daemon = invocation.client.get::<Version>(&Route::new(&["version"])).await;
+    let daemon = invocation.client.version().await;
     match args.compose_format.unwrap_or(args.listing.format) {
         ListFormat::Json => {
             output.json(&json!({"version": client_version, "client": client_version, "daemon": daemon.as_ref().ok()}))?

@@ -1,22 +1,23 @@
-//! Deploys the Compose project in the working directory to the daemon that the argument names:
-//! `cargo run --example deploy -- unix:///run/fizz/fizz.sock`.
+//! Deploys the Compose project in the working directory to the daemon that the argument names, and waits until it is
+//! ready: `cargo run --example deploy -- unix:///run/fizz/fizz.sock`. The exit status is 1 if the rollout fails.
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,
     reason = "the library leaves printing to its caller"
 )]
 
-use std::{collections::BTreeMap, process::ExitCode};
+use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 use fizz_client::{
-    Client, DeployOptions, Error, Notice, Notifier, Project, ProjectOptions,
-    context::choice::DaemonChoice, deploy, images::event::ImageEvent, plan,
+    Client, DeployOptions, Error, Notice, Notifier, Project, ProjectOptions, WaitOptions,
+    WaitOutcome, WaitProgress, context::choice::DaemonChoice, deploy, images::event::ImageEvent,
+    plan, wait,
 };
 
 #[tokio::main]
 async fn main() -> ExitCode {
     match run().await {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(status) => status,
         Err(error) => {
             eprintln!("error: {error}");
             ExitCode::FAILURE
@@ -24,7 +25,7 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run() -> Result<(), Error> {
+async fn run() -> Result<ExitCode, Error> {
     let host = std::env::args().nth(1).ok_or_else(|| Error::Usage("usage: deploy HOST".into()))?;
     let notifier = Notifier::new(|notice| match notice {
         Notice::Warning(text) | Notice::Waiting(text) => eprintln!("{text}"),
@@ -46,6 +47,26 @@ async fn run() -> Result<(), Error> {
         }
     })
     .await?;
-    println!("{} is at version {}", project.name, deployed.version);
-    Ok(())
+
+    let options = WaitOptions::default().timeout(Duration::from_secs(600));
+    let outcome = wait(&client, &deployed, &options, |progress| {
+        if let WaitProgress::Pending(reasons) = progress {
+            println!("waiting for {reasons}");
+        }
+    })
+    .await?;
+    match outcome {
+        WaitOutcome::Ready => {
+            println!("{} is ready at version {}", project.name, deployed.version);
+            return Ok(ExitCode::SUCCESS);
+        }
+        WaitOutcome::AwaitingPromotion { services, .. } => {
+            println!("the canaries of {} wait to be promoted", services.join(", "));
+            return Ok(ExitCode::SUCCESS);
+        }
+        WaitOutcome::Failed { service, reason, .. } => eprintln!("service {service}: {reason}"),
+        WaitOutcome::TimedOut => eprintln!("{} is not ready after ten minutes", project.name),
+        outcome => eprintln!("{} is not ready: {outcome:?}", project.name),
+    }
+    Ok(ExitCode::FAILURE)
 }

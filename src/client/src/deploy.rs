@@ -11,7 +11,7 @@ use fizz_wire::{Deploy, Deployed, Plan, ProblemKind};
 use futures_util::future::BoxFuture;
 
 use crate::{
-    api::{Client, Route},
+    api::Client,
     error::Error,
     images::{
         credentials,
@@ -192,7 +192,7 @@ fn plan_boxed<'a: 'f, 'f>(
 }
 
 /// Pulls and builds the images, and deploys. It returns once the daemon has stored the deployment, before the
-/// containers run; [`Client::events`] follows them from `Deployed::event`.
+/// containers run; [`wait`](crate::wait()) follows them.
 ///
 /// It asks for no confirmation, as `fizz up --yes`. So check first whether the plan removes services, and whether its
 /// `data` says that a service loses access to its data.
@@ -232,7 +232,7 @@ fn submit_boxed<'a>(
     client: &'a Client,
     request: &'a Deploy,
 ) -> BoxFuture<'a, Result<Deployed, Error>> {
-    Box::pin(async move { client.post(&Route::new(&["deployments"]), request).await })
+    Box::pin(async move { client.apply_deployment(request).await })
 }
 
 /// Plans a request as it is, without pinning images. If the project's networks span several nodes, the content of its
@@ -258,8 +258,7 @@ pub async fn plan_with_files(
 #[inline(never)]
 fn request_plan<'a>(client: &'a Client, request: &'a Deploy) -> BoxFuture<'a, Result<Plan, Error>> {
     Box::pin(async move {
-        let request = Deploy { dry_run: true, ..request.clone() };
-        let result = client.post(&Route::new(&["deployments"]), &request).await;
+        let result = client.plan_deployment(request).await;
         result.map(|plan| relative_to_client(client, plan))
     })
 }

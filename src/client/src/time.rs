@@ -1,4 +1,4 @@
-//! The clock of the client, and durations in messages.
+//! The clock of the client, and durations as text.
 
 use fizz_model::{Millis, WallTime};
 
@@ -34,6 +34,42 @@ pub fn human_duration(duration: Millis) -> String {
         5_184_000..63_072_000 => format!("{} months", days / 30),
         _ => format!("{} years", days / 365),
     }
+}
+
+/// Parses a duration in the format of Go: `1h30m`, `250ms`, `1.5s`.
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Millis> {
+    let mut rest = text;
+    let mut total = 0_u64;
+    while !rest.is_empty() {
+        let number_length = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
+        let (number, unparsed) = rest.split_at_checked(number_length)?;
+        let unit = unparsed.find(|c: char| c.is_ascii_digit()).unwrap_or(unparsed.len());
+        let (unit, unparsed) = unparsed.split_at_checked(unit)?;
+        let scale = match unit {
+            "ms" => 1,
+            "s" => 1000,
+            "m" => 60_000,
+            "h" => 3_600_000,
+            "d" => 86_400_000,
+            _ => return None,
+        };
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let duration_ms = whole.parse::<u64>().ok()?.checked_mul(scale)?;
+        total =
+            total.checked_add(duration_ms)?.checked_add(parse_millis(fraction)? * scale / 1000)?;
+        rest = unparsed;
+    }
+    (!text.is_empty()).then_some(Millis(total))
+}
+
+/// Parses the digits after a decimal point as thousandths.
+#[must_use]
+pub fn parse_millis(fraction: &str) -> Option<u64> {
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    format!("{fraction:0<3}").get(..3)?.parse().ok()
 }
 
 #[cfg(test)]

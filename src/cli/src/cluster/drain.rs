@@ -7,7 +7,6 @@ use std::{
 };
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::{
     Container, ContainerState, Node, NodeAvailability, NodeState, ServiceAction, ServiceVerb,
 };
@@ -237,8 +236,7 @@ impl Drain<'_> {
                     node.name, node.availability
                 )));
             }
-            let route = Route::new(&["containers"]).with_flag("all", true);
-            let containers: Vec<Container> = client.get(&route).await?;
+            let containers = client.all_containers(None).await?;
             let remaining: Vec<&Container> =
                 containers.iter().filter(|container| is_remaining(container, &node.id)).collect();
             if has_just_started {
@@ -378,7 +376,7 @@ impl Drain<'_> {
             .collect();
         let mut explanations = BTreeMap::new();
         for (project, service) in services {
-            match explain::get_explanation(self.invocation, project, service).await {
+            match self.invocation.client.explain_service(project, service).await {
                 Ok(explanation) => drop(explanations.insert((project, service), explanation)),
                 // The service is being removed, and so are its containers.
                 Err(error) if error.is_not_found() => {}

@@ -1,8 +1,6 @@
 //! `fizz attach`: connects the terminal to the main process of a running container.
 
 use clap::{ArgAction, Args};
-use fizz_client::Route;
-use serde_json::Value;
 
 use super::attached::{AttachedStreams, SessionEnd, run_session};
 use crate::{
@@ -48,9 +46,7 @@ pub(crate) async fn attach(invocation: &Invocation, args: AttachArgs) -> Result<
             "the container has a terminal, and this command has none; add --no-stdin".into(),
         ));
     }
-    let route =
-        Route::new(&["containers", &container.id, "attach"]).with_param("stdin", streams.stdin);
-    let session = client.open_session(&route, &Value::Null).await?;
+    let session = client.attach(&container.id, streams.stdin).await?;
     match run_session(session, streams, &invocation.output).await? {
         SessionEnd::Exited(code) => exit_with(code),
         SessionEnd::Signalled(status) => Err(CliError::Exit(status)),

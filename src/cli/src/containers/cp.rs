@@ -8,11 +8,11 @@ use std::{
 
 use bytes::Bytes;
 use clap::Args;
-use fizz_client::{Client, Route};
+use fizz_client::Client;
 use fizz_wire::Container;
 use futures_util::{StreamExt, future::join_all};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::{Method, body::Frame};
+use hyper::body::Frame;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
@@ -181,8 +181,7 @@ async fn download(
             (if is_directory { format!("{target}/") } else { target }, destination)
         }
     };
-    let route = Route::new(&["containers", container, "archive"]).with_param("path", &path);
-    let mut response = client.download(&route).await?;
+    let mut response = client.download_from_container(container, &path).await?;
     if let CopyEndpoint::Local(destination) = destination {
         return unpack(response, path, destination, args.archive).await;
     }
@@ -223,8 +222,7 @@ async fn upload(
     let (path, is_directory) = resolve_links(client, container, path).await?;
     let (directory, file_name) = upload_target(source, &path, is_directory)?;
     let tar = pack(source.to_owned(), file_name, args.follow_link, args.archive)?;
-    let route = Route::new(&["containers", container, "archive"]).with_param("path", directory);
-    client.upload(Method::PUT, &route, tar).await.map(|_| ())
+    client.upload_to_container(container, &directory, tar).await
 }
 
 /// Sends standard input to each container. The slowest upload limits the speed of all.
@@ -240,10 +238,7 @@ async fn upload_stdin(
         senders.push(sender);
         let body =
             StreamBody::new(ReceiverStream::new(receiver).map(|chunk| chunk.map(Frame::data)));
-        let route = Route::new(&["containers", &container.id, "archive"]).with_param("path", path);
-        uploads.push(async move {
-            client.upload(Method::PUT, &route, body.boxed_unsync()).await.map(|_| ())
-        });
+        uploads.push(client.upload_to_container(&container.id, path, body.boxed_unsync()));
     }
     let copy_stdin = async {
         let mut input = ReaderStream::new(tokio::io::stdin());
@@ -308,8 +303,7 @@ fn link_target(path: &str, target: &str) -> String {
 
 /// Finds out what is at a path in a container, from the first header of its tar stream.
 async fn inspect_path(client: &Client, container: &str, path: &str) -> Result<PathKind, CliError> {
-    let route = Route::new(&["containers", container, "archive"]).with_param("path", path);
-    let mut response = match client.download(&route).await {
+    let mut response = match client.download_from_container(container, path).await {
         Ok(response) => response,
         Err(error) if error.is_not_found() => return Ok(PathKind::Missing),
         Err(error) => return Err(error),

@@ -1,9 +1,7 @@
 //! `fizz exec`: runs a process in a running container.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::Exec;
-use serde_json::Value;
 
 use super::{
     self as containers,
@@ -66,11 +64,10 @@ pub(crate) async fn exec(invocation: &Invocation, args: ExecArgs) -> Result<(), 
     };
     let tty = !args.no_tty && !args.detach && terminal::is_interactive();
     let request = exec_request(&args, tty, terminal::size());
-    let route = Route::new(&["containers", &container.id, "exec"]);
     if args.detach {
-        return invocation.client.post::<Value>(&route, &request).await.map(|_| ());
+        return invocation.client.exec_detached(&container.id, &request).await;
     }
-    let session = invocation.client.open_session(&route, &request).await?;
+    let session = invocation.client.exec(&container.id, &request).await?;
     match run_session(session, AttachedStreams { tty, stdin: true }, &invocation.output).await? {
         SessionEnd::Exited(code) => exit_with(code),
         SessionEnd::Signalled(status) => Err(CliError::Exit(status)),

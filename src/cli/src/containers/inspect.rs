@@ -1,7 +1,6 @@
 //! `fizz inspect`: all details of containers.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::Container;
 use serde_json::Value;
 
@@ -24,12 +23,11 @@ pub(crate) async fn inspect(invocation: &Invocation, args: InspectArgs) -> Resul
     let mut documents: Vec<Value> = Vec::new();
     for name in &args.names {
         for id in find_ids(invocation, name).await? {
-            let route = if args.runtime {
-                Route::new(&["containers", &id, "inspect"])
+            documents.push(if args.runtime {
+                invocation.client.inspect_container(&id).await?
             } else {
-                Route::new(&["containers", &id])
-            };
-            documents.push(invocation.client.get(&route).await?);
+                invocation.client.container_json(&id).await?
+            });
         }
     }
     invocation.output.json(&documents)
@@ -38,8 +36,7 @@ pub(crate) async fn inspect(invocation: &Invocation, args: InspectArgs) -> Resul
 /// Finds the container of a name or an id, or else the containers of a service of the project, and returns their ids.
 /// The service `db` takes precedence over a container whose id begins with `db`.
 async fn find_ids(invocation: &Invocation, name: &str) -> Result<Vec<String>, CliError> {
-    let route = Route::new(&["containers", name]);
-    let result = match invocation.client.get::<Container>(&route).await {
+    let result = match invocation.client.container(name).await {
         Ok(container) if is_exact_match(&container, name) => return Ok(vec![container.id]),
         Err(error) if !matches!(error, CliError::Refused(_)) => return Err(error),
         result => result.map(|container| vec![container.id]),

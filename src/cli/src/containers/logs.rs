@@ -1,9 +1,8 @@
 //! `fizz logs`: the output of containers.
 
 use clap::Args;
-use fizz_client::Route;
+use fizz_client::{LogOptions, Period};
 use fizz_model::WallTime;
-use fizz_wire::{ContainerExit, LogLine, Service};
 
 use super::{
     self as containers,
@@ -83,15 +82,13 @@ pub(crate) async fn logs(invocation: &Invocation, mut args: LogsArgs) -> Result<
             ))
         })
     });
-    let route = logs_route(&args, &project, container_id.transpose()?.as_deref(), now())?;
-    let mut lines = match invocation
-        .client
-        .get_lines::<LogLine>(&route.clone().with_flag("removed", with_removed))
-        .await
-    {
+    let mut options = log_options(&args, &project, container_id.transpose()?, now())?;
+    options.with_removed = with_removed;
+    let mut lines = match invocation.client.logs(&options).await {
         // A daemon of an earlier release does not know the parameter.
         Err(CliError::Refused(problem)) if with_removed && problem.status == 400 => {
-            invocation.client.get_lines(&route).await?
+            options.with_removed = false;
+            invocation.client.logs(&options).await?
         }
         result => result?,
     };
@@ -122,29 +119,22 @@ pub(crate) async fn logs(invocation: &Invocation, mut args: LogsArgs) -> Result<
 /// Whether each of the services is deployed, or has containers in the history.
 async fn have_existed(invocation: &Invocation, project: &str, services: &[String]) -> bool {
     for service in services {
-        let route = Route::new(&["history", "exits"])
-            .with_param("project", project)
-            .with_param("service", service);
-        let has_exits = invocation
-            .client
-            .get::<Vec<ContainerExit>>(&route)
-            .await
-            .is_ok_and(|exits| !exits.is_empty());
-        let route = Route::new(&["deployments", project, "services", service]);
-        if !has_exits && invocation.client.get::<Service>(&route).await.is_err() {
+        let exits = invocation.client.container_exits(project, service, Period::default()).await;
+        let has_exits = exits.is_ok_and(|(exits, _)| !exits.is_empty());
+        if !has_exits && invocation.client.service(project, service).await.is_err() {
             return false;
         }
     }
     !services.is_empty()
 }
 
-/// The request for the logs that the options select.
-fn logs_route(
+/// The logs that the arguments select.
+fn log_options(
     args: &LogsArgs,
     project: &str,
-    container_id: Option<&str>,
+    container_id: Option<String>,
     now: WallTime,
-) -> Result<Route, CliError> {
+) -> Result<LogOptions, CliError> {
     let tail = match args.tail.as_str() {
         "all" | "-1" => None,
         text => Some(text.parse::<u64>().map_err(|_| {
@@ -153,17 +143,18 @@ fn logs_route(
     };
     let parse_option =
         |text: &Option<String>| text.as_deref().map(|text| parse_time(text, now)).transpose();
-    let selects_services = container_id.is_none() && !args.services.is_empty();
-    let services = selects_services.then(|| args.services.join(","));
-    Ok(Route::new(&["logs"])
-        .with_param("project", project)
-        .with_optional("service", services)
-        .with_optional("container", container_id)
-        .with_flag("follow", args.follow)
-        .with_optional("tail", tail)
-        .with_optional("grep", args.grep.as_ref())
-        .with_optional("since_ms", parse_option(&args.since)?.map(|since| since.0))
-        .with_optional("until_ms", parse_option(&args.until)?.map(|until| until.0)))
+    let mut options = LogOptions::default();
+    options.project = Some(project.to_owned());
+    if container_id.is_none() {
+        options.services.clone_from(&args.services);
+    }
+    options.container = container_id;
+    options.follow = args.follow;
+    options.tail = tail;
+    options.grep.clone_from(&args.grep);
+    options.since = parse_option(&args.since)?;
+    options.until = parse_option(&args.until)?;
+    Ok(options)
 }
 
 #[cfg(test)]
@@ -177,20 +168,23 @@ mod tests {
         args: LogsArgs,
     }
 
-    fn route(line: &str) -> Result<String, CliError> {
+    fn options(line: &str) -> Result<LogOptions, CliError> {
         let args = CommandLine::parse_from(line.split_whitespace()).args;
-        logs_route(&args, "shop", None, WallTime(120_000)).map(|route| route.as_str().to_owned())
+        log_options(&args, "shop", None, WallTime(120_000))
     }
 
     #[test]
-    fn options_become_the_query() {
-        assert_eq!(route("logs").unwrap(), "/v1/logs?project=shop");
-        assert_eq!(
-            route("logs -f -n 5 --since 1m --until 100 web").unwrap(),
-            "/v1/logs?project=shop&service=web&follow=true&tail=5&since_ms=60000&until_ms=100000"
-        );
-        assert_eq!(route("logs a b").unwrap(), "/v1/logs?project=shop&service=a%2Cb");
-        assert!(route("logs --tail many").is_err());
-        assert!(route("logs --since tomorrow").is_err());
+    fn the_arguments_select_the_logs() {
+        let mut expected = LogOptions::default();
+        expected.project = Some("shop".into());
+        assert_eq!(options("logs").unwrap(), expected);
+        expected.services = vec!["a".into(), "b".into()];
+        expected.follow = true;
+        expected.tail = Some(5);
+        expected.since = Some(WallTime(60_000));
+        expected.until = Some(WallTime(100_000));
+        assert_eq!(options("logs -f -n 5 --since 1m --until 100 a b").unwrap(), expected);
+        assert!(options("logs --tail many").is_err());
+        assert!(options("logs --since tomorrow").is_err());
     }
 }

@@ -10,7 +10,6 @@ pub(crate) mod exec;
 pub(crate) mod follow;
 pub(crate) mod inspect;
 pub(crate) mod logs;
-pub(crate) mod operation;
 mod primary;
 pub(crate) mod ps;
 pub(crate) mod run;
@@ -18,25 +17,14 @@ pub(crate) mod stats;
 pub(crate) mod top;
 pub(crate) mod wait;
 
-use fizz_client::{Client, Route};
-use fizz_model::spec::INIT_SERVICE_LABEL;
-use fizz_wire::{Container, Deployment, NodeState, ReplicaRole};
+use fizz_client::Client;
+pub(crate) use fizz_client::containers::{
+    belongs_to, init_container_service, is_lost, is_running, list, operation,
+};
+use fizz_wire::{Container, Deployment, ReplicaRole};
 
 use super::{error::CliError, invocation::Invocation};
 use crate::projects::deployments;
-
-/// The containers of a project. `all` includes ended and one-off containers. Empty if the project is not deployed.
-pub(super) async fn list(
-    client: &Client,
-    project: &str,
-    all: bool,
-) -> Result<Vec<Container>, CliError> {
-    let route = Route::new(&["containers"]).with_param("project", project).with_flag("all", all);
-    match client.get(&route).await {
-        Err(error) if error.is_not_found() => Ok(Vec::new()),
-        result => result,
-    }
-}
 
 /// The containers of a project's services, sorted by service and slot. It is an error if the project is not deployed,
 /// or has no such service.
@@ -140,31 +128,6 @@ fn is_primary(container: &Container) -> bool {
 #[must_use]
 pub(super) fn engine_id(container: &Container) -> &str {
     container.runtime_id.as_ref().unwrap_or(&container.id)
-}
-
-/// The service of an init container. `None` for any other container.
-#[must_use]
-pub(super) fn init_container_service(container: &Container) -> Option<&str> {
-    container.labels.get(INIT_SERVICE_LABEL).map(String::as_str)
-}
-
-/// Whether a container belongs to a service that `is_wanted` accepts, also as an init container.
-#[must_use]
-pub(super) fn belongs_to(container: &Container, is_wanted: impl Fn(&str) -> bool) -> bool {
-    is_wanted(&container.service) || init_container_service(container).is_some_and(is_wanted)
-}
-
-/// Whether the container's process runs.
-#[must_use]
-pub(super) fn is_running(container: &Container) -> bool {
-    // The containers of a dead node count as ended, as other nodes replace them.
-    container.state.is_up() && !is_lost(container)
-}
-
-/// Whether a container's node is dead, so that its state is only the last one that is known.
-#[must_use]
-pub(super) fn is_lost(container: &Container) -> bool {
-    container.node_state == Some(NodeState::Dead)
 }
 
 /// Containers for tests.

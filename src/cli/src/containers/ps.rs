@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use fizz_client::Route;
+use fizz_client::{data::list_data, wait::pending_reasons};
 use fizz_wire::{
-    Container, ContainerState, Data, DataState, Node, NodeState, OperationKind, Service,
-    ServiceIntent,
+    Container, ContainerState, Data, DataState, NodeState, OperationKind, Service, ServiceIntent,
 };
 
 use super::{
@@ -14,7 +13,6 @@ use super::{
     engine_id, find_or_empty, init_container_service, is_running, operation,
 };
 use crate::{
-    deployment::{data_plan, pending_reasons},
     error::CliError,
     invocation::Invocation,
     output::{
@@ -141,7 +139,7 @@ pub(crate) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     let show_node = match args.rows.format {
         RowFormat::Table => {
             warn_of_missing_replicas(invocation, &project, &args.services, &containers).await?;
-            invocation.client.get::<Vec<Node>>(&Route::new(&["nodes"])).await?.len() > 1
+            invocation.client.nodes().await?.len() > 1
         }
         RowFormat::Json | RowFormat::Template(_) => false,
     };
@@ -164,14 +162,14 @@ async fn warn_of_missing_replicas(
     let deployment = invocation.client.deployment(project).await?;
     let mut services = deployment.map(|deployment| deployment.services).unwrap_or_default();
     services.retain(|service| selected.is_empty() || selected.contains(&service.name));
-    for (service, reason) in pending_reasons::read_missing(invocation, &services).await {
+    for (service, reason) in pending_reasons::read_missing(&invocation.client, &services).await {
         invocation.output.warn(&format!("service {service}: {reason}"));
     }
     for service in services {
         let Some(reason) = &service.stuck else { continue };
         let rows = listed.iter().filter(|container| container.service == service.name).count();
         if rows < service.replicas as usize
-            || data_plan::list_data(invocation, Some(project))
+            || list_data(&invocation.client, Some(project))
                 .await?
                 .iter()
                 .any(|data| is_lost_data_of(data, &service))
@@ -289,7 +287,7 @@ fn containers_table(rows: &[ContainerRow], show_node: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{containers::tests::container, deployment::readiness::tests::service};
+    use crate::{containers::tests::container, deployment::tests::service};
     use fizz_model::WallTime;
     use serde_json::{Value, json};
 

@@ -4,18 +4,20 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use clap::Args;
 use fizz_client::{
-    DeployOptions, Events, Project, Route, Session, deploy,
+    DeployOptions, Events, Project, Session, deploy,
     images::{
         image_catalog::ImageCatalog,
         pull::{self, ImageOptions},
     },
     project,
+    wait::{
+        pending_reasons,
+        readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
+    },
 };
 use fizz_compose::{LoadRequest, files::MemoryFiles, json as tree_json, load};
 use fizz_model::spec::ServiceSpec;
-use fizz_wire::{
-    Container, ContainerState, Created, Deploy, Event, EventKind, RunOneOff, ServiceIntent,
-};
+use fizz_wire::{Container, ContainerState, Deploy, Event, EventKind, RunOneOff, ServiceIntent};
 use serde_json::{Value, json};
 
 use super::{
@@ -25,8 +27,7 @@ use super::{
 };
 use crate::{
     deployment::{
-        pending_reasons, plan,
-        readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
+        plan,
         watch::{self, ProjectWatcher},
     },
     error::{CliError, exit_with},
@@ -143,12 +144,12 @@ pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), Cl
     if !is_deployed {
         return Ok(());
     }
-    let route = Route::new(&["deployments", &project.name, "services", &args.service, "run"]);
     let mut events = invocation.client.events(Some(&project.name), None);
     if args.detach {
         events.connect().await?;
     }
-    let Some(created) = invocation.post_change::<Created>(&route, &request).await? else {
+    let change = invocation.client.run_one_off(&project.name, &args.service, &request);
+    let Some(created) = invocation.perform(change).await? else {
         return Ok(());
     };
     let id = created.container;
@@ -187,7 +188,7 @@ async fn wait_until_created(
     let mut signals = ShutdownSignals::new()?;
     let mut reason = String::new();
     loop {
-        match invocation.client.get::<Container>(&Route::new(&["containers", id])).await {
+        match invocation.client.container(id).await {
             Ok(Container { runtime_id: Some(engine_id), .. }) => return Ok(engine_id),
             Ok(container) if container.state == ContainerState::Failed => {
                 return Err(failed(container.reason.as_deref()));
@@ -223,10 +224,9 @@ async fn wait_until_created(
 /// Waits until a container is gone, so that the next command can reuse its name or remove its volumes. If it is not,
 /// that is only a warning, as the command's exit status must remain that of the container.
 async fn wait_until_removed(invocation: &Invocation, id: &str) -> Result<(), CliError> {
-    let route = Route::new(&["containers", id]);
     let first_error = async {
         loop {
-            match invocation.client.get::<Container>(&route).await {
+            match invocation.client.container(id).await {
                 Ok(_) => tokio::time::sleep(REMOVAL_POLL_INTERVAL).await,
                 Err(error) => return error,
             }
@@ -257,10 +257,9 @@ async fn next_container_event(events: &mut Events, id: &str) -> Result<Event, Cl
 
 /// Attaches to a new container, which is started only after that. If this fails, the container is removed.
 async fn attach(invocation: &Invocation, id: &str) -> Result<Session, CliError> {
-    let route = Route::new(&["containers", id, "attach"]).with_param("stdin", true);
     let mut signals = ShutdownSignals::new()?;
     let session = tokio::select! {
-        session = invocation.client.open_session(&route, &Value::Null) => session,
+        session = invocation.client.attach(id, true) => session,
         status = signals.next() => Err(CliError::Exit(status)),
     };
     if session.is_err() {
@@ -281,11 +280,9 @@ async fn end_container(invocation: &Invocation, id: &str, remove: bool) -> Resul
         note_still_running(invocation, id);
         return Ok(());
     }
-    let route =
-        Route::new(&["containers", id]).with_param("force", true).with_param("volumes", true);
-    match invocation.client.delete::<Value>(&route).await {
+    match invocation.client.discard_container(id).await {
         Err(error) if !error.is_not_found() => Err(error),
-        Ok(_) | Err(_) => Ok(()),
+        Ok(()) | Err(_) => Ok(()),
     }
 }
 

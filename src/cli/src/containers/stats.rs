@@ -3,7 +3,6 @@
 use std::io::IsTerminal;
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::Stats;
 use serde::Serialize;
 use serde_json::Value;
@@ -105,11 +104,8 @@ pub(crate) async fn stats(invocation: &Invocation, args: StatsArgs) -> Result<()
             insert_or_replace(&mut rows, StatsRow { name: container.name, stats: None, no_trunc });
         }
     }
-    let route = Route::new(&["stats"])
-        .with_param("project", &project)
-        .with_optional("service", args.service.as_ref())
-        .with_param("stream", !args.no_stream);
-    let mut lines = invocation.client.get_lines::<Stats>(&route).await?;
+    let mut lines =
+        invocation.client.stats(&project, args.service.as_deref(), !args.no_stream).await?;
     let mut signals = ShutdownSignals::new()?;
     let output = &invocation.output;
     let format = &args.rows.format;

@@ -1,7 +1,6 @@
 //! `fizz top`: the processes of containers.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::Top;
 
 use super::{find_or_empty, is_running};
@@ -27,7 +26,7 @@ pub(crate) async fn top(invocation: &Invocation, args: TopArgs) -> Result<(), Cl
     let containers = find_or_empty(invocation, &project, &args.services, false).await?;
     let mut tops: Vec<Top> = Vec::new();
     for container in containers.iter().filter(|container| is_running(container)) {
-        tops.push(client.get(&Route::new(&["containers", &container.id, "top"])).await?);
+        tops.push(client.container_processes(&container.id).await?);
     }
     match args.listing.format {
         ListFormat::Json => invocation.output.json(&tops),

@@ -1,17 +1,14 @@
 //! `fizz wait`: waits until containers end.
 
 use clap::Args;
-use fizz_client::Route;
-use fizz_wire::{Container, Ended};
+use fizz_client::project::Selection;
+use fizz_wire::Container;
 
 use super::{is_lost, list_of_services};
 use crate::{
     error::{CliError, exit_with},
     invocation::Invocation,
-    projects::{
-        down::{DownArgs, remove},
-        selection::Selection,
-    },
+    projects::down::{DownArgs, remove},
 };
 
 /// `fizz wait`.
@@ -40,8 +37,7 @@ pub(crate) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), 
         {
             return Ok((container, exit_code));
         }
-        let route = Route::new(&["containers", &container.id, "wait"]);
-        client.get::<Ended>(&route).await.map(|ended| (container, ended.exit_code))
+        client.wait_for_container(&container.id).await.map(|ended| (container, ended.exit_code))
     });
     if args.down_project {
         let waits = waits.map(Box::pin);

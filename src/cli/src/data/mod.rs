@@ -1,7 +1,6 @@
 //! The commands for volumes and bind-mounted data: lists, moves, backups and recovery.
 
 pub(crate) mod backup_text;
-pub(crate) mod deletions;
 pub(crate) mod restore_all;
 pub(crate) mod standby_waits;
 pub(crate) mod volume_backups;

@@ -5,10 +5,11 @@ use std::{
     time::Duration,
 };
 
+use fizz_client::data::list_data;
 use fizz_wire::{MoveState, VolumeLocation};
 use tokio::time::{Instant, sleep};
 
-use crate::{deployment::data_plan, error::CliError, invocation::Invocation};
+use crate::{error::CliError, invocation::Invocation};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -35,7 +36,7 @@ pub(crate) async fn wait_for_last_copies(
     if locations.is_empty() {
         return Ok(());
     }
-    let mut data = data_plan::list_data(invocation, Some(project)).await?;
+    let mut data = list_data(&invocation.client, Some(project)).await?;
     data.retain(|data| services.is_empty() || data.services.iter().any(|it| services.contains(it)));
     let mut announced = BTreeSet::new();
     loop {

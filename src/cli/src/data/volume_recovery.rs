@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
+use fizz_client::data::{change, list_data, users};
 use fizz_model::{copied_data_name, earlier_copy_of};
 use fizz_wire::{AdoptVolume, Data, DataChange, DataEffect, DataState, ResetVolume};
 
@@ -40,7 +41,7 @@ pub(crate) struct ResetArgs {
 /// `fizz volume adopt`.
 pub(crate) async fn adopt(invocation: &Invocation, args: AdoptArgs) -> Result<(), CliError> {
     let AdoptArgs { volume, node } = args;
-    let all = data_plan::list_data(invocation, None).await?;
+    let all = list_data(&invocation.client, None).await?;
     let same_name = || all.iter().filter(|data| Path::new(&data.name) == Path::new(&volume));
     let is_mounted = same_name().any(|data| !data.services.is_empty());
     let original = earlier_copy_of(&volume).map(|(original, _)| original);
@@ -89,19 +90,16 @@ pub(crate) async fn reset(invocation: &Invocation, args: ResetArgs) -> Result<()
     if force {
         return start_empty_members(invocation, volume, yes).await;
     }
-    let all = data_plan::list_data(invocation, None).await?;
+    let all = list_data(&invocation.client, None).await?;
     let lost = all.iter().filter(|data| {
         (Path::new(&data.name) == Path::new(&volume) || data.group_volume.as_ref() == Some(&volume))
             && data.state == DataState::Lost
             && node.as_ref().is_none_or(|node| is_on(data, node))
     });
     let changes = lost.map(|data| {
-        let message = format!(
-            "{} will start without the data that was on {}",
-            data_plan::users(data),
-            data.node_name
-        );
-        data_plan::change(data, DataEffect::StartsEmpty, message)
+        let message =
+            format!("{} will start without the data that was on {}", users(data), data.node_name);
+        change(data, DataEffect::StartsEmpty, message)
     });
     data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)?;
     let request = ResetVolume { volume: volume.clone(), node, force: false };

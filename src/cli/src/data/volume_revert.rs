@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use fizz_client::wait::readiness::{ServiceFilter, Snapshot, ready};
 use fizz_model::WallTime;
 use fizz_wire::{
     DataChange, DataEffect, EarlierCopy, RevertState, RevertVolume, ServiceIntent, VolumeRevert,
@@ -10,11 +11,7 @@ use fizz_wire::{
 use tokio::time::sleep;
 
 use crate::{
-    deployment::{
-        data_plan,
-        readiness::{ServiceFilter, Snapshot, ready},
-        watch::ProjectWatcher,
-    },
+    deployment::{data_plan, watch::ProjectWatcher},
     error::CliError,
     invocation::Invocation,
     projects::deployments,

@@ -6,10 +6,11 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use fizz_client::data::{deletions, list_data};
 use fizz_wire::{Data, DataKind, DataState, Service, Standby, Volume};
 use serde_json::json;
 
-use super::{deletions, volume_backups, volume_move, volume_recovery, volume_revert};
+use super::{volume_backups, volume_move, volume_recovery, volume_revert};
 use crate::{
     containers::container_row::labels_text,
     deployment::data_plan,
@@ -173,7 +174,7 @@ async fn list_volumes(
     for warning in &warnings {
         invocation.output.warn(warning);
     }
-    let mut unlisted = data_plan::list_data(invocation, project).await?;
+    let mut unlisted = list_data(&invocation.client, project).await?;
     unlisted.retain(|data| {
         needs_row(data)
             && !volumes
@@ -324,7 +325,7 @@ async fn confirm_removal(
     volumes: &[Volume],
     yes: bool,
 ) -> Result<(), CliError> {
-    let recorded = data_plan::list_data(invocation, None).await?;
+    let recorded = list_data(&invocation.client, None).await?;
     let changes = volumes.iter().flat_map(|volume| deletions::of_removal(volume, &recorded));
     data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)?;
     let last_copy = volumes.iter().find(|volume| deletions::is_last_copy(volume, &recorded));

@@ -4,15 +4,16 @@
 //! ready, and restored if those fail. The daemon finds in the containers' names how far an adoption has come, so the
 //! same command continues one that was interrupted.
 
-use fizz_client::{Project, Route};
-use fizz_model::spec::DependencyCondition;
-use fizz_wire::{Accepted, ComposeContainer, ProblemKind, RestoreComposeContainer};
-use serde_json::Value;
-
-use super::{
-    readiness::{self, ServiceFilter},
-    watch::ProjectWatcher,
+use fizz_client::{
+    Project,
+    wait::readiness::{self, ServiceFilter},
 };
+use fizz_model::spec::DependencyCondition;
+use fizz_wire::{
+    Accepted, ComposeContainer, ProblemKind, RemoveDeployment, RestoreComposeContainer,
+};
+
+use super::watch::ProjectWatcher;
 use crate::{
     error::{CliError, message},
     invocation::Invocation,
@@ -40,8 +41,7 @@ impl<'a> Adoption<'a> {
         project: &'a Project,
     ) -> Result<Self, CliError> {
         let client = &invocation.client;
-        let listed =
-            client.get(&Route::new(&["compose-projects", &project.name, "containers"])).await;
+        let listed = client.compose_containers(&project.name).await;
         let mut containers: Vec<ComposeContainer> = listed.map_err(|error| {
             if error.is_kind(&ProblemKind::NoRoute) {
                 CliError::Usage("the daemon is too old for `--adopt`; upgrade it first".into())
@@ -91,8 +91,10 @@ impl<'a> Adoption<'a> {
     pub(crate) async fn set_aside(&self, display: &ProgressDisplay) -> Result<(), CliError> {
         for container in self.containers.iter().rev() {
             display.show(&row(container, "Stopping", Severity::Working));
-            let route = self.route(&[&container.id, "set-aside"]);
-            self.invocation.client.post::<Value>(&route, &Value::Null).await?;
+            self.invocation
+                .client
+                .set_aside_compose_container(&self.project.name, &container.id)
+                .await?;
             display.show(&row(container, "Stopped", Severity::Done));
         }
         Ok(())
@@ -130,7 +132,7 @@ impl<'a> Adoption<'a> {
     }
 
     async fn remove(&self, display: &ProgressDisplay) -> Result<(), CliError> {
-        self.invocation.client.delete::<Value>(&self.route(&[])).await?;
+        self.invocation.client.remove_compose_containers(&self.project.name).await?;
         for old in &self.containers {
             display.show(&row(old, "Removed", Severity::Done));
         }
@@ -141,7 +143,7 @@ impl<'a> Adoption<'a> {
     /// Removes the deployment without its volumes, and then restores the old containers.
     async fn roll_back(&self, watch: &mut ProjectWatcher<'_>) -> Result<(), CliError> {
         let client = &self.invocation.client;
-        match client.delete::<Accepted>(&Route::new(&["deployments", &self.project.name])).await {
+        match client.remove_deployment(&self.project.name, &RemoveDeployment::default()).await {
             Ok(Accepted { event }) => {
                 let all = ServiceFilter::new();
                 watch
@@ -157,13 +159,13 @@ impl<'a> Adoption<'a> {
             watch.display.show(&row(container, "Restoring", Severity::Working));
             let request =
                 RestoreComposeContainer { wait_for_health: self.must_be_healthy(container) };
-            let route = self.route(&[&container.id, "restore"]);
-            let restored = client.post::<Value>(&route, &request).await;
+            let restored =
+                client.restore_compose_container(&self.project.name, &container.id, &request).await;
             watch.display.show(&match restored {
-                Ok(_) => row(container, "Restored", Severity::Done),
+                Ok(()) => row(container, "Restored", Severity::Done),
                 Err(_) => row(container, "Not restored", Severity::Failed),
             });
-            result = result.and(restored.map(drop));
+            result = result.and(restored);
         }
         watch.display.finish();
         result
@@ -189,12 +191,6 @@ impl<'a> Adoption<'a> {
             ));
         }
         error
-    }
-
-    fn route(&self, segments: &[&str]) -> Route {
-        Route::new(
-            &[&["compose-projects", self.project.name.as_str(), "containers"], segments].concat(),
-        )
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fizz_client::{Project, Route};
+use fizz_client::Project;
 use fizz_wire::{VolumeBackupChecked, VolumeBackupRequest, VolumeProtection};
 use futures_util::future::join_all;
 use tokio::time::sleep;
@@ -59,8 +59,7 @@ async fn untried(
     mut polls_left: u32,
 ) -> Result<Vec<VolumeProtection>, CliError> {
     loop {
-        let mut all: Vec<VolumeProtection> =
-            invocation.client.get(&Route::new(&["volume-backups"])).await?;
+        let mut all = invocation.client.volume_protections().await?;
         all.retain(|data| data.project == project && data.is_scheduled);
         if polls_left == 0 || all.iter().all(|data| !data.nodes.is_empty()) {
             return Ok(all);
@@ -75,8 +74,7 @@ async fn check_one(invocation: &Invocation, volume: &str, node: &str) {
     let volume = volume.to_owned();
     let node = Some(node.to_owned());
     let request = VolumeBackupRequest { volume, node, ..VolumeBackupRequest::default() };
-    let route = Route::new(&["volume-backups", "check"]);
-    match client.post::<VolumeBackupChecked>(&route, &request).await {
+    match client.check_backup_repository(&request).await {
         Ok(VolumeBackupChecked {
             node_name,
             repository,

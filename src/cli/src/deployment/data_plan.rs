@@ -5,8 +5,8 @@ use std::{
     io::{self, IsTerminal},
 };
 
-use fizz_client::Route;
-use fizz_wire::{Data, DataChange, DataEffect, DataKind, DataState, Node};
+use fizz_client::data::{change, list_data, users};
+use fizz_wire::{Data, DataChange, DataEffect, DataKind, DataState};
 
 use crate::{
     error::CliError,
@@ -19,17 +19,6 @@ use crate::{
     projects::{deployments, force::is_in_group},
 };
 
-/// The recorded data of a project, or of all. A daemon of version 0.2 has no records.
-pub(crate) async fn list_data(
-    invocation: &Invocation,
-    project: Option<&str>,
-) -> Result<Vec<Data>, CliError> {
-    match invocation.client.get(&Route::new(&["data"]).with_optional("project", project)).await {
-        Err(error) if error.is_not_found() => Ok(vec![]),
-        result => result,
-    }
-}
-
 /// The used data that a node has. The node is given by its name or id.
 async fn on_node<'a>(
     invocation: &Invocation,
@@ -39,35 +28,13 @@ async fn on_node<'a>(
     if all.is_empty() {
         return Ok(vec![]);
     }
-    let node: Node = invocation.client.get(&Route::new(&["nodes", node])).await?;
+    let node = invocation.client.node(node).await?;
     let own = all.iter().filter(|data| {
         data.node == node.id
             && data.used
             && matches!(data.state, DataState::Available | DataState::Unreachable)
     });
     Ok(own.collect())
-}
-
-/// A change of recorded data.
-#[must_use]
-pub(crate) fn change(data: &Data, effect: DataEffect, message: String) -> DataChange {
-    DataChange {
-        effect,
-        subject: data.description.clone(),
-        message,
-        last_backup_ms: data.last_backup_ms,
-    }
-}
-
-/// The services of some data as text: `shop/db`.
-#[must_use]
-pub(crate) fn users(data: &Data) -> String {
-    if data.services.is_empty() {
-        format!("project {}", data.project)
-    } else {
-        Vec::from_iter(data.services.iter().map(|name| format!("{}/{name}", data.project)))
-            .join(", ")
-    }
 }
 
 /// Shows which data the replicas of a node leave behind if it is drained, and asks whether to continue. Only those can
@@ -77,7 +44,7 @@ pub(crate) async fn confirm_drain(
     node: &str,
     yes: bool,
 ) -> Result<(), CliError> {
-    let all = list_data(invocation, None).await?;
+    let all = list_data(&invocation.client, None).await?;
     let left = on_node(invocation, &all, node).await?.into_iter().filter(|data| {
         data.replicas.is_empty()
             && all.iter().any(|other| {
@@ -103,7 +70,7 @@ pub(crate) async fn confirm_departure(
     node: &str,
     yes: bool,
 ) -> Result<(), CliError> {
-    let all = list_data(invocation, None).await?;
+    let all = list_data(&invocation.client, None).await?;
     let lost = on_node(invocation, &all, node).await?;
     let members = group_members(invocation, &lost).await;
     let changes = lost.into_iter().map(|data| {

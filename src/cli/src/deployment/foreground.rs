@@ -2,7 +2,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use fizz_client::{Lines, Project, Route};
+use fizz_client::{
+    Lines, LogOptions, Project,
+    wait::{
+        readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
+        rollouts::RolloutWait,
+    },
+};
 use fizz_model::WallTime;
 use fizz_wire::{
     Container, ContainerState, Deployed, Event, LogLine, PlannedAction, ServiceAction,
@@ -10,10 +16,8 @@ use fizz_wire::{
 };
 
 use super::{
-    image_volumes,
-    progress::{self, RolloutWait},
-    readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
-    watch::{self, ProjectWatcher, read_snapshot},
+    image_volumes, progress,
+    watch::{self, ProjectWatcher},
 };
 use crate::{
     containers::{
@@ -123,7 +127,7 @@ impl Foreground<'_> {
                 return Err(CliError::Interrupted);
             }
             phase = self.handle_interrupt(phase, crate::error::EXIT_INTERRUPTED, filter).await?;
-            start_result = read_snapshot(self.invocation, self.project).await;
+            start_result = Snapshot::read(&self.invocation.client, self.project).await;
         }
         let snapshot = start_result?;
         let output = &self.invocation.output;
@@ -132,15 +136,15 @@ impl Foreground<'_> {
         }
         image_volumes::warn(self.invocation, project, &deployed.plan).await;
         ingress::warn_of_port_conflicts(self.invocation, &deployed.plan).await?;
-        let route = Route::new(&["logs"])
-            .with_param("project", self.project)
-            .with_param("service", self.attached_names().join(","))
-            .with_flag("follow", true)
-            .with_param("since_ms", logs_since.0);
+        let mut options = LogOptions::default();
+        options.project = Some(self.project.to_owned());
+        options.services = self.attached.iter().cloned().collect();
+        options.follow = true;
+        options.since = Some(logs_since);
         let mut lines = if self.attached.is_empty() {
             None
         } else {
-            Some(self.invocation.client.get_lines::<LogLine>(&route).await?)
+            Some(self.invocation.client.logs(&options).await?)
         };
         let names = snapshot
             .containers
@@ -197,7 +201,8 @@ impl Foreground<'_> {
                     }
                 }
                 _ = poll_timer.tick() => {
-                    if is_idle(&read_snapshot(self.invocation, self.project).await?, filter) {
+                    let snapshot = Snapshot::read(&self.invocation.client, self.project).await?;
+                    if is_idle(&snapshot, filter) {
                         return Ok(phase);
                     }
                 }
@@ -284,7 +289,7 @@ impl Foreground<'_> {
             Phase::Running | Phase::Aborting(_) => match &self.exit_code_from {
                 None => Ok(()),
                 Some(service) => {
-                    let snapshot = read_snapshot(self.invocation, self.project).await?;
+                    let snapshot = Snapshot::read(&self.invocation.client, self.project).await?;
                     let containers = snapshot
                         .containers
                         .iter()
@@ -336,7 +341,7 @@ fn should_run(snapshot: &Snapshot, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::readiness::tests::service, *};
+    use super::{super::tests::service, *};
     use crate::containers::tests::container;
     use serde_json::json;
 

@@ -3,13 +3,11 @@
 
 use std::{path::Path, time::Duration};
 
-use fizz_client::{Project, Route};
+use fizz_client::{Project, data::list_data, wait::readiness::Snapshot};
 use fizz_model::spec::{MountKind, ServiceSpec};
-use fizz_wire::{Cluster, Plan, PlannedAction, anonymous_mounts};
-use serde_json::Value;
+use fizz_wire::{Plan, PlannedAction, anonymous_mounts};
 use tokio::time::{Instant, sleep};
 
-use super::{data_plan::list_data, watch::read_snapshot};
 use crate::{error::CliError, invocation::Invocation};
 
 /// How long a service may take to write to an anonymous volume, and its node to record that.
@@ -37,18 +35,17 @@ async fn warn_of_each(
         .filter_map(|service| project.service(&service.service).ok())
         .filter(|spec| !spec.deploy.mode.is_job() && spec.x_fizz.cron.is_none())
         .collect();
-    if specs.is_empty() || client.get::<Cluster>(&Route::new(&["cluster"])).await?.id.is_none() {
+    if specs.is_empty() || client.cluster().await?.id.is_none() {
         return Ok(());
     }
-    let containers = read_snapshot(invocation, &project.name).await?.containers;
+    let containers = Snapshot::read(client, &project.name).await?.containers;
     let deadline = Instant::now() + FIRST_USE_TIMEOUT;
     for spec in specs {
         let replica = containers.iter().find(|container| {
             container.service == spec.name.as_str() && container.state.is_up() && !container.one_off
         });
         let Some(replica) = replica else { continue };
-        let inspection: Value =
-            client.get(&Route::new(&["containers", &replica.id, "inspect"])).await?;
+        let inspection = client.inspect_container(&replica.id).await?;
         for (target, volume) in &anonymous_mounts(&inspection) {
             let is_in_file = spec
                 .container
@@ -90,7 +87,7 @@ async fn is_used_by(
     volume: &str,
 ) -> Result<bool, CliError> {
     loop {
-        let all = list_data(invocation, Some(&project.name)).await?;
+        let all = list_data(&invocation.client, Some(&project.name)).await?;
         let is_used = all.iter().any(|data| data.name == volume && data.used);
         if is_used || Instant::now() >= deadline {
             return Ok(is_used);

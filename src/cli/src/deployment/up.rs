@@ -3,7 +3,14 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
-use fizz_client::{DeployOptions, Project, deploy::submit};
+use fizz_client::{
+    DeployOptions, Project,
+    deploy::submit,
+    wait::{
+        readiness::{self, ServiceFilter, Snapshot},
+        rollouts::RolloutWait,
+    },
+};
 use fizz_wire::Deployed;
 
 use super::{
@@ -11,9 +18,7 @@ use super::{
     backup_targets,
     deploy::{self, DeployFlags},
     foreground::{self, Foreground},
-    image_volumes,
-    progress::{self, RolloutWait},
-    readiness::{self, ServiceFilter, Snapshot},
+    image_volumes, progress,
     watch::ProjectWatcher,
 };
 use crate::{

@@ -1,23 +1,23 @@
-//! Watches a project until a condition is met. Events only show the progress: the condition is checked against a
-//! snapshot of the whole project. So a missed event delays the result, but cannot make it wrong.
+//! Shows the progress while a command waits for a project, and explains why a wait has failed.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use fizz_client::{Events, Route};
-use fizz_wire::{Container, EventKind, LogLine};
-use tokio::time::Instant;
-
-use super::{
-    lost_containers, pending_reasons, progress,
-    progress_tracker::ProgressTracker,
-    readiness::{ConditionStatus, ServiceFilter, Snapshot},
+use fizz_client::{
+    LogOptions,
+    wait::{
+        FailureReason, Goal, WaitProgress, WatchEnd, Watcher,
+        readiness::{ConditionStatus, ServiceFilter, Snapshot},
+    },
 };
+use fizz_wire::{Container, LogLine};
+
+use super::{progress, progress_tracker::ProgressTracker};
 use crate::{
     containers::{self, follow::PartialLines},
     error::CliError,
     invocation::Invocation,
     output::{
-        FAINT, format,
+        FAINT,
         progress_display::ProgressDisplay,
         progress_row::{Row, Severity},
         styled,
@@ -25,40 +25,19 @@ use crate::{
     signals::ShutdownSignals,
 };
 
-/// The interval of reading the project again while no events arrive.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How long further events are shown after one that may affect the condition. One read of the project covers them all.
-const EVENT_BATCH_WINDOW: Duration = Duration::from_millis(20);
-
-/// What each container adds to the shortest pause between two reads, and the limit of that pause. Reading a thousand
-/// containers after each event would slow down the node that is starting them.
-const PAUSE_PER_CONTAINER: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
-
 /// How many of the last log lines of a failed container are shown.
-const LAST_LINES: usize = 10;
+const LAST_LINES: u64 = 10;
 
-/// How long a failure must last before it is reported, if the nodes may still roll the service back.
-const ROLLBACK_WAIT: Duration = Duration::from_secs(3);
-
-/// Watches one deployed project.
+/// Watches one deployed project, and shows its progress.
 pub(crate) struct ProjectWatcher<'a> {
     invocation: &'a Invocation,
     project: String,
-    /// The containers that had ended before the watch began, by id, with the times of their ends.
-    ended_before: BTreeMap<String, u64>,
+    watcher: Watcher<'a>,
     tracker: ProgressTracker,
     /// Whether an interrupt prints that the nodes continue without the command.
     continues_after_interrupt: bool,
-    /// Since when a service is failing that the nodes may still roll back.
-    failing_since: Option<Instant>,
     /// The services for which the command waits.
     pub(crate) filter: ServiceFilter,
-    /// The time and the text of the last notice about what the command waits for.
-    last_notice: (Instant, String),
-    /// The ids of the problems of monitors that have been printed.
-    shown_problems: Vec<String>,
     /// Shows the progress.
     pub(crate) display: ProgressDisplay,
 }
@@ -66,27 +45,19 @@ pub(crate) struct ProjectWatcher<'a> {
 impl<'a> ProjectWatcher<'a> {
     /// Reads the current state before the first change.
     pub(crate) async fn begin(invocation: &'a Invocation, project: &str) -> Result<Self, CliError> {
+        let before = containers::list(&invocation.client, project, true).await?;
         let mut tracker = ProgressTracker::default();
-        let mut ended_before = BTreeMap::new();
-        for container in containers::list(&invocation.client, project, true).await? {
-            tracker.add_existing_container(&container);
-            if container.state.has_ended() {
-                ended_before.insert(container.id, container.since_ms);
-            }
+        for container in &before {
+            tracker.add_existing_container(container);
         }
-        let display = ProgressDisplay::new(invocation.output);
-        let project = project.to_owned();
         Ok(Self {
             invocation,
-            project,
-            ended_before,
+            project: project.to_owned(),
+            watcher: Watcher::new(&invocation.client, project, &before),
             tracker,
             continues_after_interrupt: false,
-            failing_since: None,
             filter: ServiceFilter::new(),
-            last_notice: (Instant::now(), String::new()),
-            shown_problems: vec![],
-            display,
+            display: ProgressDisplay::new(invocation.output),
         })
     }
 
@@ -98,10 +69,9 @@ impl<'a> ProjectWatcher<'a> {
     /// Shows the progress from now on until a condition is met, and returns the last snapshot.
     pub(crate) async fn wait_from_now_until(
         &mut self,
-        condition: impl Fn(&Snapshot) -> ConditionStatus,
+        condition: impl Fn(&Snapshot) -> ConditionStatus + Sync,
     ) -> Result<Snapshot, CliError> {
-        let events = self.invocation.client.events(Some(&self.project), None);
-        let result = self.watch(events, condition).await;
+        let result = self.watch(None, &condition).await;
         self.display.finish();
         result
     }
@@ -111,11 +81,10 @@ impl<'a> ProjectWatcher<'a> {
         &mut self,
         event: u64,
         timeout: Option<Duration>,
-        condition: impl Fn(&Snapshot) -> ConditionStatus,
+        condition: impl Fn(&Snapshot) -> ConditionStatus + Sync,
     ) -> Result<Snapshot, CliError> {
-        let events = self.invocation.client.events(Some(&self.project), Some(event));
         let timeout = timeout.unwrap_or(Duration::from_secs(u64::from(u32::MAX)));
-        let result = tokio::time::timeout(timeout, self.watch(events, condition)).await;
+        let result = tokio::time::timeout(timeout, self.watch(Some(event), &condition)).await;
         self.display.finish();
         result.unwrap_or_else(|_| {
             Err(CliError::Failed(format!(
@@ -127,146 +96,94 @@ impl<'a> ProjectWatcher<'a> {
         })
     }
 
+    /// Shows the progress of a wait that the client library leads.
+    pub(crate) fn show(&mut self, progress: WaitProgress<'_>) {
+        show_progress(&self.display, &mut self.tracker, &self.project, progress);
+    }
+
     async fn watch(
         &mut self,
-        mut events: Events,
-        condition: impl Fn(&Snapshot) -> ConditionStatus,
+        after_event: Option<u64>,
+        condition: &(dyn Fn(&Snapshot) -> ConditionStatus + Sync),
     ) -> Result<Snapshot, CliError> {
         let mut signals = ShutdownSignals::new()?;
-        self.last_notice.0 = Instant::now();
-        loop {
-            let mut snapshot = read_snapshot(self.invocation, &self.project).await?;
-            snapshot.ended_before = snapshot
-                .containers
-                .iter()
-                .filter(|container| {
-                    container.state.has_ended()
-                        && self.ended_before.get(&container.id) == Some(&container.since_ms)
-                })
-                .map(|container| container.id.clone())
-                .collect();
-            self.show_changes(&snapshot);
-            let status = condition(&snapshot);
-            match self.delay_failure(&snapshot, status) {
-                ConditionStatus::Waiting => self.report_pending(&mut snapshot).await,
-                ConditionStatus::Done => {
-                    self.show_missed_changes(&snapshot);
-                    self.display.finish();
-                    for warning in lost_containers::postponed_changes(&snapshot, &self.filter) {
-                        self.invocation.output.warn(&warning);
-                    }
-                    return Ok(snapshot);
-                }
-                ConditionStatus::Failed { service, reason } => {
-                    self.show_missed_changes(&snapshot);
-                    self.display.finish();
-                    show_failure(self.invocation, &snapshot, &service).await;
-                    let mut text =
-                        format!("service {service}: {reason}") + &snapshot.init_hint(&service);
-                    if let Some(service) =
-                        snapshot.services.iter().find(|known| known.name == service)
-                    {
-                        text += &progress::failure_details(self.invocation, &self.project, service)
-                            .await;
-                    }
-                    return Err(CliError::Failed(text));
-                }
-            }
-            let pause = (PAUSE_PER_CONTAINER * snapshot.containers.len() as u32).min(PAUSE_MAX);
-            let poll =
-                snapshot.time_until_stable().map_or(POLL_INTERVAL, |it| it.min(POLL_INTERVAL));
-            self.wait_for_event(&mut events, &mut signals, Instant::now() + pause, poll).await?;
-        }
-    }
-
-    /// Prints what the command waits for, if that takes long.
-    async fn report_pending(&mut self, snapshot: &mut Snapshot) {
-        if self.last_notice.0.elapsed() < pending_reasons::NOTICE_INTERVAL {
-            return;
-        }
-        snapshot.missing_reasons =
-            pending_reasons::read_missing(self.invocation, &snapshot.services).await;
-        let reasons = pending_reasons::text(snapshot, &self.filter);
-        if reasons != self.last_notice.1 && !reasons.is_empty() {
-            let status = format!("Waiting for {reasons}");
-            let name = self.project.clone();
-            self.display.show(&Row { kind: "Project", name, status, severity: Severity::Working });
-        }
-        let problems = pending_reasons::read_monitors(self.invocation, &snapshot.services).await;
-        for problem in problems.iter().filter(|it| !self.shown_problems.contains(&it.id)) {
-            self.display.warn(&format!("{}: {}", problem.title, problem.cause));
-        }
-        self.shown_problems = problems.into_iter().map(|problem| problem.id).collect();
-        self.last_notice = (Instant::now(), reasons);
-    }
-
-    /// Shows the services that have changed.
-    fn show_changes(&mut self, snapshot: &Snapshot) {
-        for service in &snapshot.services {
-            if let Some(row) = self.tracker.update_service(service) {
-                self.display.show(&row);
-            }
-        }
-    }
-
-    /// Replaces a failure by `Waiting` while the nodes may still roll the service back, as the result of the rollback
-    /// tells the user more.
-    fn delay_failure(&mut self, snapshot: &Snapshot, status: ConditionStatus) -> ConditionStatus {
-        let may_roll_back = match &status {
-            ConditionStatus::Waiting | ConditionStatus::Done => false,
-            ConditionStatus::Failed { service, .. } => snapshot.may_roll_back(service),
+        let goal = Goal { after_event, filter: &self.filter, condition };
+        let mut on_progress = |progress: WaitProgress<'_>| {
+            show_progress(&self.display, &mut self.tracker, &self.project, progress);
         };
-        if !may_roll_back {
-            self.failing_since = None;
-            return status;
-        }
-        let failing_since = *self.failing_since.get_or_insert_with(Instant::now);
-        if failing_since.elapsed() < ROLLBACK_WAIT { ConditionStatus::Waiting } else { status }
-    }
-
-    /// Shows events until [`EVENT_BATCH_WINDOW`] after the first that may affect the condition, or until
-    /// `poll` has passed, and at least until `earliest`.
-    async fn wait_for_event(
-        &mut self,
-        events: &mut Events,
-        signals: &mut ShutdownSignals,
-        earliest: Instant,
-        poll: Duration,
-    ) -> Result<(), CliError> {
-        let pause = tokio::time::sleep_until(earliest.max(Instant::now() + poll));
-        tokio::pin!(pause);
-        loop {
-            tokio::select! {
-                event = events.next() => {
-                    let event = event?;
-                    if let Some(row) = self.tracker.apply_event(&event) {
-                        self.display.show(&row);
-                    }
-                    // The progress of a pull and the start of an operation (`ContainerDoing`) cause no early read.
-                    if !matches!(event.kind, EventKind::ImageProgress | EventKind::ContainerDoing) {
-                        let deadline = pause.deadline().min(Instant::now() + EVENT_BATCH_WINDOW);
-                        pause.as_mut().reset(deadline.max(earliest));
-                    }
+        let end = tokio::select! {
+            end = self.watcher.watch(goal, &mut on_progress) => end?,
+            status = signals.next() => {
+                self.display.finish();
+                if self.continues_after_interrupt {
+                    self.invocation.output.note(&continuation_text(&self.project));
                 }
-                () = &mut pause => return Ok(()),
-                status = signals.next() => {
-                    self.display.finish();
-                    if self.continues_after_interrupt {
-                        self.invocation.output.note(&continuation_text(&self.project));
-                    }
-                    return Err(interrupt_error(status));
-                }
+                return Err(interrupt_error(status));
+            }
+        };
+        match end {
+            WatchEnd::Done(snapshot) => Ok(snapshot),
+            WatchEnd::Failed { snapshot, service, reason } => {
+                Err(self.explain_failure(&snapshot, &service, &reason).await)
             }
         }
     }
 
-    /// Shows the changes of containers that no event has reported.
-    fn show_missed_changes(&mut self, snapshot: &Snapshot) {
-        for container in &snapshot.containers {
-            if let Some(row) = self.tracker.update_container(container) {
-                self.display.show(&row);
+    /// Shows the output of a failed service, and returns the command's error.
+    async fn explain_failure(
+        &self,
+        snapshot: &Snapshot,
+        service: &str,
+        reason: &FailureReason,
+    ) -> CliError {
+        show_failure(self.invocation, snapshot, service).await;
+        let mut text = format!("service {service}: {reason}") + &snapshot.init_hint(service);
+        if let Some(service) = snapshot.services.iter().find(|known| known.name == service) {
+            text += &progress::failure_details(self.invocation, &self.project, service).await;
+        }
+        CliError::Failed(text)
+    }
+}
+
+/// Shows the rows that have changed.
+fn show_progress(
+    display: &ProgressDisplay,
+    tracker: &mut ProgressTracker,
+    project: &str,
+    progress: WaitProgress<'_>,
+) {
+    match progress {
+        WaitProgress::Event(event) => {
+            if let Some(row) = tracker.apply_event(event) {
+                display.show(&row);
             }
         }
+        WaitProgress::Services(services) => {
+            for service in services {
+                if let Some(row) = tracker.update_service(service) {
+                    display.show(&row);
+                }
+            }
+        }
+        WaitProgress::Pending(reasons) => {
+            let status = format!("Waiting for {reasons}");
+            let name = project.to_owned();
+            display.show(&Row { kind: "Project", name, status, severity: Severity::Working });
+        }
+        WaitProgress::MonitorProblem(problem) => {
+            display.warn(&format!("{}: {}", problem.title, problem.cause));
+        }
+        // Some changes of containers may have had no event.
+        WaitProgress::Ended(containers) => {
+            for container in containers {
+                if let Some(row) = tracker.update_container(container) {
+                    display.show(&row);
+                }
+            }
+            display.finish();
+        }
+        // The enum is open for programs of others.
+        _ => {}
     }
 }
 
@@ -282,22 +199,6 @@ pub(crate) fn interrupt_error(status: u8) -> CliError {
         crate::error::EXIT_INTERRUPTED => CliError::Interrupted,
         status => CliError::Exit(status),
     }
-}
-
-/// Reads the current state of a project.
-pub(crate) async fn read_snapshot(
-    invocation: &Invocation,
-    project: &str,
-) -> Result<Snapshot, CliError> {
-    let client = &invocation.client;
-    let deployment = client.deployment(project).await?;
-    // The containers are read after the services, so that they include everything that the services report.
-    let containers = containers::list(client, project, true).await?;
-    let (lost, containers) = containers.into_iter().partition(containers::is_lost);
-    let deployed = deployment.is_some();
-    let services = deployment.map(|deployment| deployment.services).unwrap_or_default();
-    let taken_at = format::now();
-    Ok(Snapshot { taken_at, deployed, services, containers, lost, ..Snapshot::default() })
 }
 
 /// Shows the last log lines and health checks of a service's failing containers.
@@ -341,9 +242,10 @@ async fn last_lines(
     invocation: &Invocation,
     container: &Container,
 ) -> Result<Vec<LogLine>, CliError> {
-    let route =
-        Route::new(&["logs"]).with_param("container", &container.id).with_param("tail", LAST_LINES);
-    let mut lines = invocation.client.get_lines(&route).await?;
+    let mut options = LogOptions::default();
+    options.container = Some(container.id.clone());
+    options.tail = Some(LAST_LINES);
+    let mut lines = invocation.client.logs(&options).await?;
     let mut log_lines = Vec::new();
     let mut partial = PartialLines::default();
     while let Some(line) = lines.next().await? {

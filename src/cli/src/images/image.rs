@@ -3,11 +3,8 @@
 use std::{io::IsTerminal, path::PathBuf};
 
 use clap::{Args, Subcommand};
-use fizz_client::{
-    Route,
-    images::{image_archive, image_catalog, image_transfer::ImageTransfers},
-};
-use fizz_wire::{self as wire, ClusterImage, PrunedImages};
+use fizz_client::images::{image_archive, image_catalog, image_transfer::ImageTransfers};
+use fizz_wire::ClusterImage;
 
 use super::{
     image_progress::{self, Quiet},
@@ -114,8 +111,7 @@ pub(crate) async fn image(invocation: &Invocation, command: ImageCommand) -> Res
 }
 
 async fn list(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
-    let (mut images, warnings): (Vec<ClusterImage>, _) =
-        invocation.client.get_with_warnings(&Route::new(&["cluster", "images"])).await?;
+    let (mut images, warnings) = invocation.client.cluster_images().await?;
     for warning in &warnings {
         invocation.output.warn(warning);
     }
@@ -182,14 +178,13 @@ async fn local_node_with(invocation: &Invocation, name: &str) -> Result<Option<S
     if !client.is_local() {
         return Ok(None);
     }
-    let version: wire::Version = client.get(&Route::new(&["version"])).await?;
-    let route = Route::new(&["images", "inspect"]).with_param("reference", name);
+    let version = client.version().await?;
     if !version.runtime.is_some_and(|runtime| can_push(&runtime))
-        || client.get::<wire::Image>(&route).await.is_err()
+        || client.image(name).await.is_err()
     {
         return Ok(None);
     }
-    Ok(Some(client.get::<wire::Cluster>(&Route::new(&["cluster"])).await?.node))
+    Ok(Some(client.cluster().await?.node))
 }
 
 fn can_push(runtime: &str) -> bool {
@@ -233,8 +228,7 @@ async fn prune(invocation: &Invocation, args: &PruneArgs) -> Result<(), CliError
     if !args.yes && std::io::stdin().is_terminal() && !output.confirm(question)? {
         return Ok(());
     }
-    let route = Route::new(&["cluster", "images", "prune"]);
-    let (pruned, warnings): (Vec<PrunedImages>, _) = client.post_with_warnings(&route).await?;
+    let (pruned, warnings) = client.prune_cluster_images().await?;
     for warning in &warnings {
         output.warn(warning);
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_model::{WallTime, registry};
 use fizz_wire::Image;
 
@@ -66,9 +65,7 @@ pub(crate) async fn images(invocation: &Invocation, args: ImagesArgs) -> Result<
     let project = invocation.project_name()?;
     let containers =
         crate::containers::find_or_empty(invocation, &project, &args.services, true).await?;
-    let route = Route::new(&["images"]).with_param("project", &project);
-    let (mut images, warnings): (Vec<Image>, _) =
-        invocation.client.get_with_warnings(&route).await?;
+    let (mut images, warnings) = invocation.client.images(&project).await?;
     for warning in &warnings {
         invocation.output.warn(warning);
     }

@@ -1,7 +1,6 @@
 //! `fizz image outdated`, `login` and `logout`: what the nodes do with registries by themselves.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::{ImageFreshness, ImageStatus, RegistryCredentials};
 
 use crate::{
@@ -36,9 +35,8 @@ pub(crate) struct LoginArgs {
 }
 
 pub(super) async fn outdated(invocation: &Invocation, args: &OutdatedArgs) -> Result<(), CliError> {
-    let route = Route::new(&["image-updates"])
-        .with_optional("project", invocation.globals.project_name.as_ref());
-    let mut images: Vec<ImageStatus> = invocation.client.get(&route).await?;
+    let project = invocation.globals.project_name.as_deref();
+    let mut images = invocation.client.image_updates(project).await?;
     images.retain(|image| args.all || image.state != ImageFreshness::Current);
     invocation.output.listing(args.listing.format, &images, || {
         columns(
@@ -73,7 +71,7 @@ pub(super) async fn log_in(
     let password = read_value(invocation, "Password or token: ", None).await?;
     let password = String::from_utf8_lossy(&password.0).trim_end_matches(['\r', '\n']).to_owned();
     let login = RegistryCredentials { registry, username, password, identity_token: String::new() };
-    invocation.client.post_for_bytes(&Route::new(&["registry-logins"]), &login).await?;
+    invocation.client.add_registry_login(&login).await?;
     invocation.output.note(&format!(
         "The nodes pull from {} as {}. The login is stored without a check.",
         login.registry, login.username
@@ -82,9 +80,6 @@ pub(super) async fn log_in(
 }
 
 pub(super) async fn log_out(invocation: &Invocation, registry: &str) -> Result<(), CliError> {
-    invocation
-        .client
-        .delete::<serde_json::Value>(&Route::new(&["registry-logins", registry]))
-        .await?;
+    invocation.client.remove_registry_login(registry).await?;
     invocation.output.line(registry)
 }

@@ -2,7 +2,6 @@
 //! overlay networks, which span all nodes.
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_wire::Migrate;
 
 use crate::{
@@ -38,13 +37,16 @@ pub(crate) async fn network(
         Some(project) => project,
         None => invocation.project_name()?,
     };
-    let route = Route::new(&["deployments", &project, "migrate"]);
+    let client = &invocation.client;
     let options = PlanOptions { detach: args.detach, yes: false, force: <_>::default() };
     plan_and_apply(
         invocation,
         &project,
-        &route,
-        |dry_run, if_version| Migrate { if_version, dry_run },
+        client.plan_network_migration(&project, &Migrate::default()),
+        async |version| {
+            let request = Migrate { if_version: Some(version), dry_run: false };
+            client.migrate_networks(&project, &request).await
+        },
         options,
     )
     .await

@@ -1,6 +1,7 @@
 //! Formats numbers, durations and times for users, and parses them.
 
-pub(crate) use fizz_client::time::{human_duration, now};
+use fizz_client::time::parse_millis;
+pub(crate) use fizz_client::time::{human_duration, now, parse_duration};
 use fizz_model::{Millis, WallTime, days_since_epoch};
 
 use crate::error::CliError;
@@ -113,14 +114,6 @@ fn parse_epoch(text: &str) -> Option<u64> {
     whole.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(parse_millis(fraction)?)
 }
 
-/// Parses the digits after a decimal point as thousandths.
-fn parse_millis(fraction: &str) -> Option<u64> {
-    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    format!("{fraction:0<3}").get(..3)?.parse().ok()
-}
-
 fn parse_date(text: &str) -> Option<u64> {
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00:00"));
     let mut parts = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
@@ -154,33 +147,6 @@ fn split_zone(time: &str) -> Option<(&str, i64)> {
     let (hours, minutes) = zone.get(1..)?.split_once(':')?;
     let offset = hours.parse::<i64>().ok()? * 3600 + minutes.parse::<i64>().ok()? * 60;
     Some((time, if zone.starts_with('-') { -offset } else { offset }))
-}
-
-/// Parses a duration in the format of Go: `1h30m`, `250ms`, `1.5s`.
-#[must_use]
-pub(crate) fn parse_duration(text: &str) -> Option<Millis> {
-    let mut rest = text;
-    let mut total = 0_u64;
-    while !rest.is_empty() {
-        let number_length = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, unparsed) = rest.split_at_checked(number_length)?;
-        let unit = unparsed.find(|c: char| c.is_ascii_digit()).unwrap_or(unparsed.len());
-        let (unit, unparsed) = unparsed.split_at_checked(unit)?;
-        let scale = match unit {
-            "ms" => 1,
-            "s" => 1000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            _ => return None,
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        let duration_ms = whole.parse::<u64>().ok()?.checked_mul(scale)?;
-        total =
-            total.checked_add(duration_ms)?.checked_add(parse_millis(fraction)? * scale / 1000)?;
-        rest = unparsed;
-    }
-    (!text.is_empty()).then_some(Millis(total))
 }
 
 /// Truncates a text to `chars_max` characters. The last one is then an ellipsis.

@@ -6,10 +6,12 @@ use std::{
 };
 
 use clap::Args;
-use fizz_client::Route;
+use fizz_client::wait::{
+    lost_containers,
+    readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
+};
 use fizz_wire::{
-    Accepted, Container, ContainerState, DataChange, Service, ServiceAction, ServiceIntent,
-    ServiceVerb,
+    Container, ContainerState, DataChange, Service, ServiceAction, ServiceIntent, ServiceVerb,
 };
 
 use super::{
@@ -21,11 +23,7 @@ use super::{
 use crate::{
     containers::{self, operation},
     data::standby_waits::wait_for_last_copies,
-    deployment::{
-        data_plan, lost_containers, progress,
-        readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
-        watch::ProjectWatcher,
-    },
+    deployment::{data_plan, progress, watch::ProjectWatcher},
     error::CliError,
     invocation::Invocation,
 };
@@ -132,8 +130,7 @@ pub(crate) async fn request_action(
     project: &str,
     action: &ServiceAction,
 ) -> Result<Option<u64>, CliError> {
-    let route = Route::new(&["deployments", project, "actions"]);
-    let accepted: Option<Accepted> = invocation.post_change(&route, action).await?;
+    let accepted = invocation.perform(invocation.client.act_on_services(project, action)).await?;
     Ok(accepted.map(|accepted| accepted.event))
 }
 
@@ -147,7 +144,7 @@ async fn request_and_wait(
     selected: &Selected,
     action: &ServiceAction,
     timeout: Option<Duration>,
-    condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus,
+    condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus + Sync,
 ) -> Result<(), CliError> {
     force_and_wait(invocation, selected, (action, Force::default()), timeout, condition).await
 }
@@ -158,7 +155,7 @@ async fn force_and_wait(
     Selected { deployment, .. }: &Selected,
     (action, force): (&ServiceAction, Force),
     timeout: Option<Duration>,
-    condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus,
+    condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus + Sync,
 ) -> Result<(), CliError> {
     let mut watch = ProjectWatcher::begin(invocation, &deployment.name).await?;
     let Some(event) = request_action(invocation, &deployment.name, action).await? else {
@@ -469,10 +466,8 @@ async fn plan_scale(
     let project = invocation.project_name()?;
     let mut changes = vec![];
     for (service, replicas) in scale {
-        let route = Route::new(&["deployments", &project, "services", service, "scale-plan"]);
-        let route = route.with_param("replicas", replicas);
-        let (planned, warnings): (Vec<DataChange>, _) =
-            match invocation.client.get_with_warnings(&route).await {
+        let (planned, warnings) =
+            match invocation.client.plan_scale(&project, service, *replicas).await {
                 Err(error) if error.is_not_found() => continue,
                 result => result?,
             };

@@ -1,8 +1,8 @@
 //! Reads deployed projects, and lists them: `ls`.
 
 use clap::Args;
-use fizz_client::{Client, Route, project::no_such_service};
-use fizz_compose::{init, suggest};
+pub(crate) use fizz_client::deployments::{did_you_mean, get, init_containers_of};
+use fizz_client::{Client, project::no_such_service};
 use fizz_wire::{Deployment, ServiceIntent};
 
 use crate::{
@@ -34,27 +34,6 @@ pub(crate) struct LsArgs {
     pub(crate) rows: Rows,
 }
 
-/// A deployed project. It is an error if it is not deployed.
-pub(crate) async fn get(client: &Client, project: &str) -> Result<Deployment, CliError> {
-    if let Some(deployment) = client.deployment(project).await? {
-        return Ok(deployment);
-    }
-    let suggestion = did_you_mean(client, project).await;
-    Err(CliError::Failed(format!(
-        "project \"{project}\" is not deployed{suggestion}\n  hint: list deployed projects with `fizz ls -a` and \
-         select one with -p, or deploy this one with `fizz up -d`"
-    )))
-}
-
-/// The suggestion of a deployed project with a similar name, for the end of a message. Empty if there is none.
-pub(crate) async fn did_you_mean(client: &Client, project: &str) -> String {
-    let deployments = client.get::<Vec<Deployment>>(&Route::new(&["deployments"])).await;
-    suggest::did_you_mean(
-        project,
-        deployments.unwrap_or_default().iter().map(|deployment| deployment.name.as_str()),
-    )
-}
-
 /// A deployed project. It is an error if it lacks one of these services.
 pub(crate) async fn get_with_services(
     client: &Client,
@@ -75,21 +54,9 @@ pub(crate) fn check_services(deployment: &Deployment, services: &[String]) -> Re
     }
 }
 
-/// The init containers of some services of a deployed project, without those that `services` already has.
-pub(crate) fn init_containers_of(deployment: &Deployment, services: &[String]) -> Vec<String> {
-    let names = deployment.services.iter().map(|service| &service.name);
-    let init_containers = names.filter(|name| {
-        let owner = init::service_of(name);
-        !services.contains(name)
-            && owner.is_some_and(|owner| services.iter().any(|service| service == owner))
-    });
-    init_containers.cloned().collect()
-}
-
 /// `fizz ls`.
 pub(crate) async fn ls(invocation: &Invocation, args: LsArgs) -> Result<(), CliError> {
-    let mut deployments: Vec<Deployment> =
-        invocation.client.get(&Route::new(&["deployments"])).await?;
+    let mut deployments = invocation.client.deployments().await?;
     for filter in &args.filter {
         let Some(("name", text)) = filter.split_once('=') else {
             return Err(CliError::Usage(format!("invalid filter `{filter}`; use name=TEXT")));

@@ -3,10 +3,9 @@
 //! Each node has a *verdict*, whose `objections` are the reasons why it cannot run one more replica.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_compose::init;
 use fizz_model::{Millis, TimeZone, WallTime};
-use fizz_wire::{Cron, Explanation, ReplicaPlace, Status, SubjectState};
+use fizz_wire::{Cron, Explanation, ReplicaPlace, SubjectState};
 use serde_json::json;
 
 use super::deployments;
@@ -45,7 +44,7 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
     let output = &invocation.output;
     let count = usize::from(args.last);
     let period = parse_period(args.since.as_deref(), args.until.as_deref())?;
-    let explanation = get_explanation(invocation, &project, &args.service).await;
+    let explanation = invocation.client.explain_service(&project, &args.service).await;
     if explanation.as_ref().is_err_and(|error| !error.is_not_found()) {
         return explanation.map(drop);
     }
@@ -75,8 +74,7 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
         |it| explanation_text(&it, now),
     ))?;
     // A daemon before 0.3 has no status, and the rest is useful without it.
-    let status =
-        invocation.client.get::<Status>(&Route::new(&["status"])).await.unwrap_or_default();
+    let status = invocation.client.status().await.unwrap_or_default();
     for alert in status.problems.iter().filter(|alert| alert.subject == service) {
         output.line(&format!(
             "\n{}: {}",
@@ -95,16 +93,6 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
         output.warn(warning);
     }
     Ok(())
-}
-
-/// The explanation of the placement of a service's replicas.
-pub(crate) async fn get_explanation(
-    invocation: &Invocation,
-    project: &str,
-    service: &str,
-) -> Result<Explanation, CliError> {
-    let route = Route::new(&["deployments", project, "services", service, "explain"]);
-    invocation.client.get(&route).await
 }
 
 fn explanation_text(explanation: &Explanation, now: WallTime) -> String {

@@ -4,7 +4,6 @@
 //! got the same number on the other side of a network partition.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_model::WallTime;
 use fizz_wire::{ChangeKind, Revision, RevisionChange};
 
@@ -33,9 +32,7 @@ pub(crate) struct HistoryArgs {
 /// `fizz history`.
 pub(crate) async fn history(invocation: &Invocation, args: HistoryArgs) -> Result<(), CliError> {
     let target = Target::find(invocation, args.target.as_deref()).await?;
-    let route =
-        Route::new(&["deployments", &target.project, "revisions"]).with_flag("callers", true);
-    let mut versions: Vec<Revision> = invocation.client.get(&route).await?;
+    let mut versions = invocation.client.revisions_with_callers(&target.project).await?;
     if let Some(service) = &target.service {
         versions = versions_of_service(versions, service);
     }
@@ -76,14 +73,6 @@ fn notes(versions: &[Revision], target: &Target) -> Vec<String> {
         ));
     }
     notes
-}
-
-/// The stored versions of a project, newest first.
-pub(crate) async fn list_revisions(
-    invocation: &Invocation,
-    project: &str,
-) -> Result<Vec<Revision>, CliError> {
-    invocation.client.get(&Route::new(&["deployments", project, "revisions"])).await
 }
 
 /// The versions of a service: those that changed it, the oldest one that has it, and the one that it runs now.
@@ -183,7 +172,7 @@ pub(crate) async fn changes_since(
     project: &str,
     version: u64,
 ) -> Result<Vec<String>, CliError> {
-    Ok(later_versions(&list_revisions(invocation, project).await?, version, now()))
+    Ok(later_versions(&invocation.client.revisions(project).await?, version, now()))
 }
 
 fn later_versions(revisions: &[Revision], version: u64, now: WallTime) -> Vec<String> {

@@ -1,8 +1,6 @@
 //! `fizz pause` and `fizz unpause`: suspend and resume the processes of containers.
 
 use clap::Args;
-use fizz_client::Route;
-use serde_json::Value;
 
 use super::selected::Selected;
 use crate::{
@@ -38,8 +36,13 @@ pub(crate) async fn set_paused(
     let display = ProgressDisplay::new(invocation.output);
     let mut result = Ok(());
     for replica in replicas {
-        let route = Route::new(&["containers", &replica.id, verb]);
-        let changed = invocation.post_change::<Value>(&route, &Value::Null).await;
+        let client = &invocation.client;
+        let change = if is_paused {
+            client.pause_container(&replica.id)
+        } else {
+            client.unpause_container(&replica.id)
+        };
+        let changed = invocation.perform(change).await;
         if matches!(changed, Ok(None)) {
             continue;
         }

@@ -1,12 +1,15 @@
 //! `fizz rollout`, `fizz rollback` and `fizz watch`: rollouts in progress, and earlier versions of projects.
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
-use fizz_wire::{
-    Accepted, Container, Deployed, Plan, Rollback, RolloutAction, RolloutStage, RolloutVerb,
-    Service, ServiceIntent,
+use fizz_client::wait::{
+    pending_reasons,
+    readiness::{self, ServiceFilter},
+    rollouts::{RolloutWait, replicas_text},
 };
-use serde::Serialize;
+use fizz_wire::{
+    Container, Deployed, Plan, Rollback, RolloutAction, RolloutStage, RolloutVerb, Service,
+    ServiceIntent,
+};
 
 use super::{
     deployments,
@@ -15,12 +18,7 @@ use super::{
 };
 use crate::{
     containers,
-    deployment::{
-        data_plan, deploy, pending_reasons, plan,
-        progress::{self, RolloutWait},
-        readiness::{self, ServiceFilter},
-        watch::ProjectWatcher,
-    },
+    deployment::{data_plan, deploy, plan, progress, watch::ProjectWatcher},
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing, table::columns},
@@ -163,7 +161,7 @@ fn status_table(services: &[Service], containers: &[Container]) -> String {
         [
             service.name.clone(),
             stage(service).to_owned(),
-            progress::replicas_text(service),
+            replicas_text(service),
             progress::nodes_text(service),
             reason,
         ]
@@ -187,9 +185,8 @@ async fn control(
     args: ServicesArgs,
 ) -> Result<(), CliError> {
     let project = invocation.project_name()?;
-    let route = Route::new(&["deployments", &project, "rollout"]);
     let request = RolloutAction { action: action.clone(), services: args.services.clone() };
-    if invocation.post_change::<Accepted>(&route, &request).await?.is_none() {
+    if invocation.perform(invocation.client.act_on_rollouts(&project, &request)).await?.is_none() {
         return Ok(());
     }
     let services = read_services(invocation, &project, &args.services).await?;
@@ -222,7 +219,7 @@ async fn force_groups(invocation: &Invocation, args: &ServicesArgs) -> Result<()
 pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Result<(), CliError> {
     let target = Target::find(invocation, args.target.as_deref()).await?;
     let project = target.project.as_str();
-    let route = Route::new(&["deployments", project, "rollback"]);
+    let client = &invocation.client;
     let request = Rollback {
         service: target.service.clone(),
         version: args.version.as_ref().map(|version| version.number),
@@ -234,8 +231,12 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
     plan_and_apply(
         invocation,
         project,
-        &route,
-        |dry_run, if_version| Rollback { dry_run, if_version, ..request.clone() },
+        client.plan_rollback(project, &request),
+        async |version| {
+            client
+                .roll_back(project, &Rollback { if_version: Some(version), ..request.clone() })
+                .await
+        },
         options,
     )
     .await
@@ -252,18 +253,17 @@ pub(crate) struct PlanOptions {
     pub(crate) force: Force,
 }
 
-/// Shows the plan of a request, applies it and waits until it is complete, as far as the options allow. `request` makes
-/// the request, either as a dry run, or for the project's version on which the plan is based.
-pub(crate) async fn plan_and_apply<R: Serialize>(
+/// Shows the plan of a request, applies it and waits until it is complete, as far as the options allow. `apply` gets
+/// the project's version on which the plan is based.
+pub(crate) async fn plan_and_apply(
     invocation: &Invocation,
     project: &str,
-    route: &Route,
-    request: impl Fn(bool, Option<u64>) -> R,
+    plan: impl Future<Output = Result<Plan, CliError>>,
+    apply: impl AsyncFnOnce(u64) -> Result<Deployed, CliError>,
     options: PlanOptions,
 ) -> Result<(), CliError> {
     let before = deployments::get(&invocation.client, project).await?.services;
-    let plan: Plan = invocation.client.post(route, &request(true, None)).await?;
-    let plan = fizz_client::deploy::relative_to_client(&invocation.client, plan);
+    let plan = fizz_client::deploy::relative_to_client(&invocation.client, plan.await?);
     let output = &invocation.output;
     for warning in &plan.warnings {
         output.warn(&format!("{}: {}", warning.path.join("."), warning.message));
@@ -274,8 +274,8 @@ pub(crate) async fn plan_and_apply<R: Serialize>(
     plan::note(output, &plan, &[]);
     data_plan::confirm(invocation, &plan.data, options.yes)?;
     let watch = ProjectWatcher::begin(invocation, project).await?;
-    let result = invocation.client.post(route, &request(false, Some(plan.version))).await;
-    let deployed: Deployed = deploy::explain_conflict(invocation, project, &plan, result).await?;
+    let result = apply(plan.version).await;
+    let deployed = deploy::explain_conflict(invocation, project, &plan, result).await?;
     options.force.apply(invocation, project, &[]).await?;
     if options.detach {
         output.note(&format!("Follow the progress with `fizz watch {project}`."));
@@ -331,7 +331,7 @@ pub(crate) async fn watch(invocation: &Invocation, args: WatchArgs) -> Result<()
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{containers::tests::container, deployment::readiness::tests::service};
+    use crate::{containers::tests::container, deployment::tests::service};
     use serde_json::json;
 
     #[test]

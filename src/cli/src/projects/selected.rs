@@ -3,11 +3,15 @@
 use std::cell::OnceCell;
 
 use fizz_client::project::no_such_service;
+use fizz_client::{
+    deployments::main_services,
+    project::{Selection, Standing},
+};
 use fizz_wire::{Container, Deployment, ServiceAction, ServiceIntent, ServiceVerb};
 
 use super::{
     deployments,
-    selection::{OnInvalidFile, Selection, Standing, main_services},
+    selection::{OnInvalidFile, read_selection},
 };
 use crate::{containers, error::CliError, invocation::Invocation};
 
@@ -35,7 +39,7 @@ impl Selected {
         if !named.is_empty() {
             return Self::find_named(invocation, named).await;
         }
-        let selection = Selection::read(invocation, named, OnInvalidFile::UseName)?;
+        let selection = read_selection(invocation, named, OnInvalidFile::UseName)?;
         let project = &selection.project;
         let deployment = match invocation.client.deployment(project).await? {
             Some(deployment) => deployment,
@@ -74,7 +78,7 @@ impl Selected {
         let (services, missing): (Vec<String>, Vec<String>) =
             named.iter().cloned().partition(|name| deployed().any(|it| it == name));
         if !missing.is_empty() {
-            let Some(outline) = Selection::read(invocation, named, OnInvalidFile::UseName)?.outline
+            let Some(outline) = read_selection(invocation, named, OnInvalidFile::UseName)?.outline
             else {
                 let deployment =
                     deployments::get_with_services(&invocation.client, &project, named).await?;
@@ -145,7 +149,7 @@ impl Selected {
     fn is_active(&self, invocation: &Invocation, name: &str) -> bool {
         let selection = self
             .selection
-            .get_or_init(|| Selection::read(invocation, &[], OnInvalidFile::UseName).ok())
+            .get_or_init(|| read_selection(invocation, &[], OnInvalidFile::UseName).ok())
             .as_ref();
         selection.is_some_and(|selection| selection.standing(name) == Standing::Active)
     }

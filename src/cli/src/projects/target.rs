@@ -1,9 +1,6 @@
 //! The target of commands that apply to either a project or a service.
 
-use fizz_client::{
-    Route,
-    project::{self, no_such_service},
-};
+use fizz_client::project::{self, no_such_service};
 use fizz_compose::suggest;
 use fizz_wire::Deployment;
 
@@ -28,8 +25,7 @@ impl Target {
         let Some(name) = name else {
             return Ok(Self { project: invocation.project_name()?, service: None });
         };
-        let deployments: Vec<Deployment> =
-            invocation.client.get(&Route::new(&["deployments"])).await?;
+        let deployments = invocation.client.deployments().await?;
         let current = project::name(&invocation.globals.project_options()).ok();
         let has_project_option = invocation.globals.project_name.is_some();
         select(&deployments, current.as_deref(), has_project_option, name)

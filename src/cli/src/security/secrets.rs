@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use fizz_client::wait::rollouts::RolloutWait;
 use fizz_compose::decode::CONTENT_BYTES_MAX;
 use fizz_model::WallTime;
 use fizz_wire::{CreateSecret, RotateSecret, Secret, SecretValue};
@@ -13,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::secrets_lock::{self, LockArgs, SharesArgs, UnlockArgs};
 use crate::{
-    deployment::{plan, progress::RolloutWait, watch::ProjectWatcher},
+    deployment::{plan, watch::ProjectWatcher},
     error::CliError,
     invocation::Invocation,
     output::{

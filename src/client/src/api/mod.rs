@@ -159,15 +159,6 @@ impl Client {
         })
     }
 
-    /// A deployed project. `None` if it is not deployed.
-    pub async fn deployment(&self, project: &str) -> Result<Option<wire::Deployment>, Error> {
-        match self.get(&Route::new(&["deployments", project])).await {
-            Ok(deployment) => Ok(Some(deployment)),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
     /// Sends a GET request.
     pub async fn get<T: DeserializeOwned>(&self, route: &Route) -> Result<T, Error> {
         self.fetch(Method::GET, route).await?.decode()

@@ -3,17 +3,17 @@
 use fizz_model::Millis;
 use fizz_wire::{Container, Event, EventKind, Operation, OperationKind};
 
-use crate::output::format::parse_duration;
+use crate::time::parse_duration;
 
 /// The operation in progress on a container, if there is one.
 #[must_use]
-pub(crate) fn from_container(container: &Container) -> Option<Operation> {
+pub fn from_container(container: &Container) -> Option<Operation> {
     container.operation.clone().or_else(|| parse(container.activity()?))
 }
 
 /// The operation that an event reports. Only `ContainerDoing`, the event for the start of an operation, has one.
 #[must_use]
-pub(crate) fn from_event(event: &Event) -> Option<Operation> {
+pub fn from_event(event: &Event) -> Option<Operation> {
     if event.operation.is_none() && event.kind == EventKind::ContainerDoing {
         return parse(event.state.as_deref()?);
     }
@@ -22,7 +22,7 @@ pub(crate) fn from_event(event: &Event) -> Option<Operation> {
 
 /// An operation as text, like `waiting for db to be healthy`, `restarting in 3s` or `stopping`.
 #[must_use]
-pub(crate) fn text(operation: &Operation) -> String {
+pub fn text(operation: &Operation) -> String {
     let Operation { kind, waits_for, delay_ms } = operation;
     match (waits_for, delay_ms) {
         (Some(condition), _) => format!("{kind} for {condition}"),
@@ -48,7 +48,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::containers::tests::container;
+    use crate::test_documents::container;
 
     #[test]
     fn an_operation_is_equal_from_its_fields_and_from_an_earlier_daemons_text() {

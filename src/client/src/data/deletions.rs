@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fizz_model::{copied_data_name, copies_name, earlier_copy_of};
 use fizz_wire::{Data, DataChange, DataEffect, DataState, Volume};
 
-use crate::deployment::data_plan;
+use super::{change, users};
 
 /// What a volume is to Fizz, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl<'a> Role<'a> {
 }
 
 /// The name of the volume that a copy was made of, or else the volume's own.
-pub(crate) fn origin(volume: &Volume) -> &str {
+pub fn origin(volume: &Volume) -> &str {
     match Role::of(volume) {
         Role::Data => &volume.name,
         Role::StandbyCopy(name) | Role::EarlierData(name) => name,
@@ -38,7 +38,7 @@ pub(crate) fn origin(volume: &Volume) -> &str {
 }
 
 /// Whether a volume is a standby copy of data that is lost or on a dead node.
-pub(crate) fn is_last_copy(volume: &Volume, recorded: &[Data]) -> bool {
+pub fn is_last_copy(volume: &Volume, recorded: &[Data]) -> bool {
     let Role::StandbyCopy(name) = Role::of(volume) else { return false };
     let has = |state| recorded.iter().any(|data| data.name == name && data.state == state);
     (has(DataState::Lost) || has(DataState::Unreachable)) && !has(DataState::Available)
@@ -62,7 +62,7 @@ pub(crate) fn deleted(volume: &Volume, recorded: &[Data]) -> DataChange {
         }
     };
     match &volume.data {
-        Some(data) => data_plan::change(data, DataEffect::Deleted, message),
+        Some(data) => change(data, DataEffect::Deleted, message),
         None => deletion(&volume.name, message),
     }
 }
@@ -79,11 +79,11 @@ pub(crate) fn given_up_copies(volume: &Volume) -> Vec<DataChange> {
 }
 
 /// The lines of `fizz volume rm` for one volume. None if it is known to have no data.
-pub(crate) fn of_removal(volume: &Volume, recorded: &[Data]) -> Vec<DataChange> {
+pub fn of_removal(volume: &Volume, recorded: &[Data]) -> Vec<DataChange> {
     let own = match &volume.data {
         Some(data) if data.state == DataState::Lost => {
-            let message = format!("is lost, and {} will start without it", data_plan::users(data));
-            Some(data_plan::change(data, DataEffect::Deleted, message))
+            let message = format!("is lost, and {} will start without it", users(data));
+            Some(change(data, DataEffect::Deleted, message))
         }
         // The daemon refuses to remove a path, or a volume of a dead node.
         Some(_) if volume.driver.is_empty() => return vec![],

@@ -7,11 +7,14 @@ use std::collections::BTreeSet;
 
 use fizz_wire::{Data, DataChange, DataEffect, DataKind, DataState, Volume};
 
-use super::args::DownArgs;
+use super::options::DownOptions;
 use crate::{
-    data::deletions::{self, Role, origin},
-    deployment::data_plan,
-    projects::selection::{Selection, Standing},
+    data::{
+        change,
+        deletions::{self, Role, origin},
+        users,
+    },
+    project::{Selection, Standing},
 };
 
 /// What a project has in the cluster.
@@ -46,11 +49,15 @@ pub(super) struct DownPlan {
 }
 
 /// Plans `down`.
-pub(super) fn plan(selection: &Selection, inventory: &Inventory, args: &DownArgs) -> DownPlan {
-    let mut planner = Planner { selection, inventory, args, plan: DownPlan::default() };
+pub(super) fn plan(
+    selection: &Selection,
+    inventory: &Inventory,
+    options: &DownOptions,
+) -> DownPlan {
+    let mut planner = Planner { selection, inventory, options, plan: DownPlan::default() };
     planner.select_services();
     planner.note_anonymous_volumes();
-    if args.volumes {
+    if options.volumes {
         planner.select_volumes()
     } else {
         planner.plan.is_one_request = planner.plan.removes_project;
@@ -62,17 +69,17 @@ pub(super) fn plan(selection: &Selection, inventory: &Inventory, args: &DownArgs
 struct Planner<'a> {
     selection: &'a Selection,
     inventory: &'a Inventory,
-    args: &'a DownArgs,
+    options: &'a DownOptions,
     plan: DownPlan,
 }
 
 impl<'a> Planner<'a> {
     fn select_services(&mut self) {
-        let named = &self.args.services;
+        let named = &self.options.services;
         for service in &self.inventory.services {
             let reason = match self.selection.standing(service) {
                 _ if named.contains(service) => None,
-                Standing::Orphan if self.args.remove_orphans => {
+                Standing::Orphan if self.options.remove_orphans => {
                     self.plan.orphans.push(service.clone());
                     continue;
                 }
@@ -101,9 +108,10 @@ impl<'a> Planner<'a> {
             let Some(service) = data.services.iter().find(|name| self.is_removed(name)) else {
                 continue;
             };
-            let users = data_plan::users(data);
+            let users = users(data);
             let node = &data.node_name;
-            let (effect, message) = if self.args.volumes && self.plan.services.contains(service) {
+            let (effect, message) = if self.options.volumes && self.plan.services.contains(service)
+            {
                 (DataEffect::Deleted, format!("of {users} will be deleted from {node}"))
             } else {
                 (
@@ -111,12 +119,12 @@ impl<'a> Planner<'a> {
                     format!("of {users} stays on {node}, and the next `up` starts without it"),
                 )
             };
-            self.plan.data.push(data_plan::change(data, effect, message));
+            self.plan.data.push(change(data, effect, message));
         }
     }
 
     fn select_volumes(&mut self) {
-        let is_unrestricted = self.selection.outline.is_none() && self.args.services.is_empty();
+        let is_unrestricted = self.selection.outline.is_none() && self.options.services.is_empty();
         self.plan.is_one_request = self.plan.removes_project
             && self.plan.orphans.is_empty()
             && (self.inventory.has_all_volumes || is_unrestricted)
@@ -127,7 +135,7 @@ impl<'a> Planner<'a> {
             match reason {
                 None => self.plan.volumes.push(volume.clone()),
                 // It is no surprise that the volumes of other services than the named ones stay.
-                Some(_) if !self.args.services.is_empty() && !self.is_selected(name) => {}
+                Some(_) if !self.options.services.is_empty() && !self.is_selected(name) => {}
                 // It has a line under `Data:` instead.
                 Some(_)
                     if Role::of(volume) == Role::StandbyCopy(name)
@@ -143,7 +151,7 @@ impl<'a> Planner<'a> {
         let deleted = self.plan.volumes.iter();
         let lines = deleted.map(|volume| deletions::deleted(volume, &self.inventory.recorded));
         self.plan.data.extend(lines);
-        if !self.args.services.is_empty() {
+        if !self.options.services.is_empty() {
             return;
         }
         let left_behind = self.inventory.volumes.iter().filter(|volume| is_anonymous(volume));
@@ -192,11 +200,7 @@ impl<'a> Planner<'a> {
         for data in backed_up {
             if self.loses_all_users(&data.name) && !self.is_deleted(&data.name) {
                 let message = "gets no backups until its services are deployed again".to_owned();
-                self.plan.data.push(data_plan::change(
-                    data,
-                    DataEffect::ProtectionChanged,
-                    message,
-                ));
+                self.plan.data.push(change(data, DataEffect::ProtectionChanged, message));
             }
         }
     }
@@ -231,9 +235,9 @@ impl<'a> Planner<'a> {
         Some(format!("{node} is dead; remove it with `fizz volume rm` when that node is back"))
     }
 
-    /// Whether the command is about the volumes of a name.
+    /// Whether the removal is about the volumes of a name.
     fn is_selected(&self, name: &str) -> bool {
-        let named = &self.args.services;
+        let named = &self.options.services;
         match &self.selection.outline {
             Some(outline) => outline.services.iter().any(|(service, volumes)| {
                 volumes.iter().any(|declared| outline.is_volume(declared, name))
@@ -286,10 +290,10 @@ fn is_anonymous(volume: &Volume) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fizz_client::project::Outline;
     use fizz_wire::Standby;
 
     use super::*;
+    use crate::project::Outline;
 
     /// The services of the project `p`, each with its profile and its volumes.
     const SERVICES: [(&str, &str, &[&str]); 4] = [
@@ -340,9 +344,9 @@ mod tests {
         file(&[], &["data", "debug"])
     }
 
-    fn with_volumes(services: &[&str], remove_orphans: bool) -> DownArgs {
+    fn with_volumes(services: &[&str], remove_orphans: bool) -> DownOptions {
         let services = services.iter().map(|&name| name.into()).collect();
-        DownArgs { services, volumes: true, remove_orphans, ..DownArgs::default() }
+        DownOptions { services, volumes: true, remove_orphans, ..DownOptions::default() }
     }
 
     /// The services and the volumes that are left.
@@ -398,12 +402,12 @@ mod tests {
 
     #[test]
     fn the_nodes_delete_all_volumes_only_if_all_are_known_and_unused() {
-        let args = with_volumes(&[], false);
+        let options = with_volumes(&[], false);
         let incomplete = Inventory { has_all_volumes: false, ..deployed() };
-        assert!(!plan(&all_profiles(), &incomplete, &args).is_one_request);
+        assert!(!plan(&all_profiles(), &incomplete, &options).is_one_request);
         let mut shared = deployed();
         shared.volumes[4].used_by.push("blog/db".into());
-        let plan = plan(&Selection::whole("p".into()), &shared, &args);
+        let plan = plan(&Selection::whole("p".into()), &shared, &options);
         assert!(plan.removes_project && !plan.is_one_request);
         assert_eq!(plan.kept, [("volume rows on a".into(), "it is used by blog/db".into())]);
     }
@@ -433,9 +437,12 @@ mod tests {
             "volume rows.fizz-copy will be deleted from b; it is a standby copy of rows",
         ];
         assert_eq!(data_lines(&deleted), expected);
-        let plain = plan(&all_profiles(), &inventory, &DownArgs::default());
+        let plain = plan(&all_profiles(), &inventory, &DownOptions::default());
         assert_eq!(data_lines(&plain), expected[2..]);
-        assert_eq!(data_lines(&plan(&file(&[], &[]), &inventory, &DownArgs::default())), [""; 0]);
+        assert_eq!(
+            data_lines(&plan(&file(&[], &[]), &inventory, &DownOptions::default())),
+            [""; 0]
+        );
     }
 
     #[test]

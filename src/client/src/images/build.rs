@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fizz_model::spec::ServiceSpec;
-use fizz_wire::Progress;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
@@ -22,7 +21,7 @@ use super::{
     proxies::DockerProxies,
 };
 use crate::{
-    api::{Client, Lines, Route},
+    api::Client,
     error::{Error, problem_text},
     project::Project,
 };
@@ -226,20 +225,15 @@ async fn build_on_node(
     if let Some(proxies) = DockerProxies::read(client) {
         proxies.add_to_build_args(&mut request.args);
     }
-    let json = serde_json::to_string(&request).map_err(|error| Error::Failed(error.to_string()))?;
-    let route = match &flags.node {
-        Some(node) => Route::new(&["nodes", node, "images", "build"]),
-        None => Route::new(&["images", "build"]),
-    };
-    let route = route.with_param("request", json);
+
     let image = service.container.image.as_str();
     on_event(image, ImageEvent::BuildStarted);
     let (credentials, warnings) = credentials::collect_all().await?;
     for warning in warnings {
         client.warn(&warning);
     }
-    let response = client.build(&route, context.stream()?, &credentials).await?;
-    let mut lines = Lines::<Progress>::new(response);
+    let node = flags.node.as_deref();
+    let mut lines = client.build_image(node, &request, context.stream()?, &credentials).await?;
     let mut output_lines = VecDeque::new();
     while let Some(step) = lines.next().await? {
         if let Some(error) = step.error {

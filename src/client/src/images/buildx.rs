@@ -9,7 +9,6 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use fizz_wire as wire;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 
@@ -19,11 +18,7 @@ use super::{
     build_sources::additional_contexts,
     image_archive,
 };
-use crate::{
-    api::{Client, Route},
-    error::Error,
-    project::Project,
-};
+use crate::{api::Client, error::Error, project::Project};
 
 /// The keys of `build:` without which the image would differ, and that only buildx supports.
 const BUILDX_ONLY_KEYS: [&str; 6] =
@@ -133,7 +128,7 @@ async fn platforms(client: &Client, plan: &BuildPlan) -> Result<Vec<String>, Err
     if !plan.platforms.is_empty() {
         return Ok(plan.platforms.clone());
     }
-    let version: wire::Version = client.get(&Route::new(&["version"])).await?;
+    let version = client.version().await?;
     // BuildKit understands the kernel's names of architectures.
     Ok(vec![format!("linux/{}", version.architecture)])
 }

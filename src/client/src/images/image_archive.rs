@@ -8,17 +8,14 @@ use std::{
 use fizz_wire::ClusterImage;
 use futures_util::TryStreamExt;
 use http_body_util::{BodyExt, StreamBody};
-use hyper::{Method, body::Frame};
+use hyper::body::Frame;
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, BufReader},
     process::{Child, Command},
 };
 use tokio_util::io::ReaderStream;
 
-use crate::{
-    api::{Client, Route},
-    error::Error,
-};
+use crate::{api::Client, error::Error};
 
 /// The size of the chunks in which an archive is sent.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -37,9 +34,7 @@ pub async fn upload(
     archive.fill_buf().await.map_err(Error::io("can't read the archive"))?;
     let body =
         StreamBody::new(ReaderStream::with_capacity(archive, CHUNK_BYTES).map_ok(Frame::data));
-    let route = Route::new(&["cluster", "images"]).with_optional("name", name);
-    let response = client.upload(Method::POST, &route, body.boxed_unsync()).await?;
-    client.read_json(response).await
+    client.load_cluster_images(body.boxed_unsync(), name).await
 }
 
 /// Sends an image of this machine's Docker or Podman.

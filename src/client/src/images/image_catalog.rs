@@ -10,10 +10,7 @@ use fizz_wire::{self as wire, Image, ShareImage};
 use futures_util::future::BoxFuture;
 
 use super::{event::Direction, image_transfer::ImageTransfers};
-use crate::{
-    api::{Client, Route},
-    error::Error,
-};
+use crate::{api::Client, error::Error};
 
 /// The images of the cluster.
 #[derive(Debug, Default)]
@@ -38,17 +35,14 @@ impl ImageCatalog {
         services: &'a [&'a ServiceSpec],
     ) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
-            let (images, warnings) = match client
-                .get_with_warnings(&Route::new(&["cluster", "images"]))
-                .await
-            {
+            let (images, warnings) = match client.cluster_images().await {
                 Ok(listed) => listed,
                 Err(Error::Refused(problem)) if problem.status < 500 => return Ok(Self::default()),
                 Err(error) => return Err(error),
             };
             let mut catalog = Self { images, sharing_node: None, is_complete: warnings.is_empty() };
             if services.iter().any(|service| service.has_build) {
-                let cluster: wire::Cluster = client.get(&Route::new(&["cluster"])).await?;
+                let cluster = client.cluster().await?;
                 catalog.sharing_node = cluster.id.map(|_| cluster.node);
             }
             if services.iter().any(|service| catalog.has(&service.container.image)) {

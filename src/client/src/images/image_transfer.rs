@@ -1,12 +1,11 @@
 //! Image transfers: the daemon pulls, pushes or shares an image, and reports the progress.
 
-use fizz_wire::Progress;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 
 use super::event::{Direction, ImageEvent, OnImageEvent};
 use crate::{
-    api::{Client, Lines, Route, json_bytes},
+    api::{Client, json_bytes},
     error::{Error, problem_text},
 };
 
@@ -42,14 +41,13 @@ impl ImageTransfers<'_> {
         has_fallback: bool,
     ) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async move {
-            let (verb, route) = match direction {
-                Direction::Pull => ("pull", Route::new(&["images", "pull"])),
-                Direction::Push => ("push", Route::new(&["images", "push"])),
+            let (verb, mut lines) = match direction {
+                Direction::Pull => ("pull", self.client.pull_image(request).await?),
+                Direction::Push => ("push", self.client.push_image(request).await?),
                 Direction::Share { node } => {
-                    ("share", Route::new(&["nodes", node, "images", "share"]))
+                    ("share", self.client.share_image(node, request).await?)
                 }
             };
-            let mut lines = Lines::<Progress>::new(self.client.post_json(&route, request).await?);
             while let Some(progress) = lines.next().await? {
                 if let Some(error) = &progress.error {
                     let text = problem_text(error);

@@ -3,15 +3,11 @@
 use fizz_model::spec::ServiceSpec;
 use fizz_wire::{Image, ProblemKind};
 
-use crate::{
-    api::{Client, Route},
-    error::Error,
-};
+use crate::{api::Client, error::Error};
 
 /// Reads the node's copy of an image. A node without a container runtime has none.
 pub(super) async fn find_image(client: &Client, image: &str) -> Result<Option<Image>, Error> {
-    let route = Route::new(&["images", "inspect"]).with_param("reference", image);
-    match client.get(&route).await {
+    match client.image(image).await {
         Ok(image) => Ok(Some(image)),
         Err(error) if error.is_not_found() || is_unsupported(&error) => Ok(None),
         Err(error) => Err(error),
@@ -26,7 +22,5 @@ fn is_unsupported(error: &Error) -> bool {
 /// Whether the node that the client is connected to has no container runtime, and so no images.
 pub(super) async fn has_no_runtime(client: &Client, services: &[&ServiceSpec]) -> bool {
     let Some(service) = services.first() else { return false };
-    let route =
-        Route::new(&["images", "inspect"]).with_param("reference", &service.container.image);
-    matches!(client.get::<Image>(&route).await, Err(error) if is_unsupported(&error))
+    matches!(client.image(&service.container.image).await, Err(error) if is_unsupported(&error))
 }

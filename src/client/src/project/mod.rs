@@ -8,6 +8,7 @@ mod mount_forms;
 mod outline;
 mod project_files;
 mod remote;
+mod selection;
 mod stand_in;
 mod untracked;
 
@@ -42,6 +43,7 @@ pub use mount_forms::MountRules;
 pub use outline::Outline;
 use project_files::ProjectFiles;
 pub use remote::Checkout;
+pub use selection::{Selection, Standing};
 pub use stand_in::StandIn;
 pub use untracked::WorkingTree;
 

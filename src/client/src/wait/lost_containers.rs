@@ -1,4 +1,4 @@
-//! Warnings about the containers of dead nodes, which commands do not wait for.
+//! Warnings about the containers of dead nodes, which nothing waits for.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::containers;
 
 /// The containers of the selected services that are stopped or removed only when their node returns.
 #[must_use]
-pub(crate) fn postponed_changes(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
+pub(super) fn postponed_changes(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
     warnings(snapshot, filter, |container, intent| match intent {
         None | Some(ServiceIntent::Remove) => Some("will be removed when the node is back online"),
         Some(ServiceIntent::Stop) => {
@@ -21,7 +21,7 @@ pub(crate) fn postponed_changes(snapshot: &Snapshot, filter: &ServiceFilter) -> 
 
 /// The containers of the selected services that a signal has not reached.
 #[must_use]
-pub(crate) fn missed_signals(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
+pub fn missed_signals(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
     warnings(snapshot, filter, |container, intent| {
         let may_run = container.state.is_up() && intent == Some(&ServiceIntent::Run);
         may_run.then_some("did not receive the signal")
@@ -58,8 +58,8 @@ fn warnings(
 mod tests {
     use serde_json::json;
 
-    use super::{super::readiness::tests::service, *};
-    use crate::containers::tests::container;
+    use super::*;
+    use crate::test_documents::{container, service};
 
     #[test]
     fn the_intent_of_its_service_decides_what_happens_to_a_lost_container() {

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use fizz_client::Route;
 use fizz_wire::{
     Alert, AlertKind, Container, ContainerState, RolloutStage, Service, ServiceIntent, Status,
     SubjectState,
@@ -10,19 +9,19 @@ use fizz_wire::{
 
 use super::readiness::{ServiceFilter, Snapshot};
 use crate::{
+    api::Client,
     containers::{is_running, operation},
-    invocation::Invocation,
 };
 
-/// How long a command waits before it prints what it waits for, and before it prints that again if it has changed.
-pub(crate) const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a wait lasts before it reports what it waits for, and before it reports that again if it has changed.
+pub const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The most reasons that one text names.
 const NAMED_MAX: usize = 5;
 
 /// Why the selected services are not ready, like `shop-db-1 (stopping), service web (has no place)`.
 #[must_use]
-pub(crate) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
+pub(super) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
     let mut reasons: Vec<String> = Vec::new();
     for service in snapshot.services(filter).filter(|service| !service.ready) {
         let mut service_reasons = container_reasons(service, &snapshot.containers);
@@ -56,20 +55,17 @@ pub(crate) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
 
 /// Why services lack containers although they are not stuck, by their names. Only the status has these reasons, so it is
 /// read if there is such a service.
-pub(crate) async fn read_missing(
-    invocation: &Invocation,
-    services: &[Service],
-) -> BTreeMap<String, String> {
+pub async fn read_missing(client: &Client, services: &[Service]) -> BTreeMap<String, String> {
     if !services.iter().any(lacks_containers) {
         return BTreeMap::new();
     }
-    // A daemon before 0.3 has no status, and the command is useful without it.
-    let status: Status = invocation.client.get(&Route::new(&["status"])).await.unwrap_or_default();
+    // A daemon before 0.3 has no status, and the rest is useful without it.
+    let status = client.status().await.unwrap_or_default();
     missing_reasons(&status, services)
 }
 
 /// The problems that the monitors of services report while these are not ready.
-pub(crate) async fn read_monitors(invocation: &Invocation, services: &[Service]) -> Vec<Alert> {
+pub(super) async fn read_monitors(client: &Client, services: &[Service]) -> Vec<Alert> {
     let monitored: Vec<String> = services
         .iter()
         .filter(|service| !service.ready && service.definition["x-fizz"]["monitor"].is_object())
@@ -78,8 +74,7 @@ pub(crate) async fn read_monitors(invocation: &Invocation, services: &[Service])
     if monitored.is_empty() {
         return vec![];
     }
-    let mut status: Status =
-        invocation.client.get(&Route::new(&["status"])).await.unwrap_or_default();
+    let mut status = client.status().await.unwrap_or_default();
     status
         .problems
         .retain(|alert| alert.kind == AlertKind::CheckFailed && monitored.contains(&alert.subject));
@@ -134,7 +129,7 @@ fn reasons_of_ready_services(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec
 
 /// The containers that keep a service from being ready, each with the reason.
 #[must_use]
-pub(crate) fn container_reasons(service: &Service, containers: &[Container]) -> Vec<String> {
+pub fn container_reasons(service: &Service, containers: &[Container]) -> Vec<String> {
     if service.ready {
         return Vec::new();
     }
@@ -182,8 +177,8 @@ fn container_reason(service: &Service, container: &Container) -> Option<String> 
 mod tests {
     use serde_json::{Value, json};
 
-    use super::{super::readiness::tests::service, *};
-    use crate::containers::tests::container;
+    use super::*;
+    use crate::test_documents::{container, service};
 
     /// A project with the service `web`, which has the given fields, and the service `db`, which is ready.
     fn snapshot(web_fields: Value, containers: Vec<Container>) -> Snapshot {

@@ -2,8 +2,7 @@
 
 use std::{fs, path::Path};
 
-use fizz_client::{Client, Route};
-use fizz_wire::Version;
+use fizz_client::Client;
 
 use super::machine::{InstallFile, unix_text};
 use crate::{edition::Edition, error::CliError};
@@ -39,7 +38,7 @@ pub(super) async fn from_cluster(
     client: &Client,
     architecture: &str,
 ) -> Result<Vec<InstallFile>, CliError> {
-    let version: Version = client.get(&Route::new(&["version"])).await?;
+    let version = client.version().await?;
     if version.architecture != architecture {
         let reason = format!("the cluster's binary is for {}", version.architecture);
         return Err(needs_package(&reason, architecture));

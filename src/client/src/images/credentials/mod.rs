@@ -10,12 +10,12 @@ use fizz_model::{
     Millis,
     registry::{self, canonical_domain, login_key},
 };
-use fizz_wire::{Expiry, Node, RegistryCredentials};
+use fizz_wire::{Expiry, RegistryCredentials};
 use futures_util::future::BoxFuture;
 
 use self::source::{Auth, Config, Source, sources};
 use crate::{
-    api::{Client, Route},
+    api::Client,
     error::Error,
     time::{human_duration, now},
 };
@@ -176,7 +176,7 @@ pub(crate) async fn warn_of_expiry(
     if warnings.is_empty() {
         return Ok(());
     }
-    let nodes: Vec<Node> = client.get(&Route::new(&["nodes"])).await?;
+    let nodes = client.nodes().await?;
     if nodes.len() > 1 {
         for warning in &warnings {
             client.warn(warning);

@@ -1,4 +1,4 @@
-//! The conditions for which commands wait, such as that all services are ready. A snapshot of the project decides them.
+//! The conditions that can be waited for, such as that all services are ready. A snapshot of the project decides them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,13 @@ use fizz_wire::{
     Container, ContainerState, OperationKind, RolloutStage, Service, ServiceIntent, ServiceMode,
 };
 
-use crate::containers::{self, operation};
+use super::failure::FailureReason;
+use crate::{
+    api::Client,
+    containers::{self, operation},
+    error::Error,
+    time::now,
+};
 
 /// How long a process without a health check must run to count as ready. A broken one usually ends earlier. This is
 /// like `minReadySeconds` in Kubernetes.
@@ -26,26 +32,26 @@ const ADOPTION_RESTARTS_MAX: u32 = 8;
 
 /// The state of a project at one time. It is empty if the project is not deployed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Snapshot {
+pub struct Snapshot {
     /// The time of the snapshot.
-    pub(crate) taken_at: WallTime,
+    pub taken_at: WallTime,
     /// Whether the project is deployed, which it also is while it is being removed.
-    pub(crate) deployed: bool,
+    pub deployed: bool,
     /// The project's services.
-    pub(crate) services: Vec<Service>,
+    pub services: Vec<Service>,
     /// The project's containers, including those that have ended, but not those of dead nodes.
-    pub(crate) containers: Vec<Container>,
+    pub containers: Vec<Container>,
     /// The project's containers on dead nodes. No condition waits for them, as they change only if their node returns.
-    pub(crate) lost: Vec<Container>,
+    pub lost: Vec<Container>,
     /// The ids of containers that had ended before the watch began, and have not changed since.
-    pub(crate) ended_before: BTreeSet<String>,
-    /// Why services lack containers, by their names. It is only read when it is to be printed.
-    pub(crate) missing_reasons: BTreeMap<String, String>,
+    pub ended_before: BTreeSet<String>,
+    /// Why services lack containers, by their names. It is only read when it is to be reported.
+    pub missing_reasons: BTreeMap<String, String>,
 }
 
 /// Whether a condition is met.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ConditionStatus {
+pub enum ConditionStatus {
     /// It is not met yet.
     Waiting,
     /// It is met.
@@ -55,33 +61,41 @@ pub(crate) enum ConditionStatus {
         /// The name of the service that failed.
         service: String,
         /// Why the service failed.
-        reason: String,
+        reason: FailureReason,
     },
 }
 
 impl ConditionStatus {
     /// `Waiting` while something is pending, and `Done` afterwards.
-    pub(crate) fn waiting_if(is_pending: bool) -> Self {
+    pub fn waiting_if(is_pending: bool) -> Self {
         if is_pending { Self::Waiting } else { Self::Done }
     }
 }
 
-/// The names of the services to which a command applies. An empty set means all services.
-pub(crate) type ServiceFilter = BTreeSet<String>;
+/// The names of the services to which a wait applies. An empty set means all services.
+pub type ServiceFilter = BTreeSet<String>;
 
 impl Snapshot {
+    /// Reads the current state of a project.
+    pub async fn read(client: &Client, project: &str) -> Result<Self, Error> {
+        let deployment = client.deployment(project).await?;
+        // The containers are read after the services, so that they include everything that the services report.
+        let containers = containers::list(client, project, true).await?;
+        let (lost, containers) = containers.into_iter().partition(containers::is_lost);
+        let deployed = deployment.is_some();
+        let services = deployment.map(|deployment| deployment.services).unwrap_or_default();
+        Ok(Self { taken_at: now(), deployed, services, containers, lost, ..Self::default() })
+    }
+
     /// The services that a filter selects.
-    pub(crate) fn services<'a>(
-        &'a self,
-        filter: &'a ServiceFilter,
-    ) -> impl Iterator<Item = &'a Service> {
+    pub fn services<'a>(&'a self, filter: &'a ServiceFilter) -> impl Iterator<Item = &'a Service> {
         self.services
             .iter()
             .filter(move |service| filter.is_empty() || filter.contains(&service.name))
     }
 
     /// Whether a service's rollout is in progress and would be rolled back after a failure.
-    pub(crate) fn may_roll_back(&self, service: &str) -> bool {
+    pub(super) fn may_roll_back(&self, service: &str) -> bool {
         self.services.iter().filter(|known| known.name == service).any(|service| {
             match service.stage {
                 RolloutStage::Progressing | RolloutStage::Canary => service.previous.is_some(),
@@ -92,7 +106,7 @@ impl Snapshot {
     }
 
     /// The failing containers of a service and of its init containers.
-    pub(crate) fn failing_containers<'a>(
+    pub fn failing_containers<'a>(
         &'a self,
         service: &'a str,
     ) -> impl Iterator<Item = &'a Container> {
@@ -108,7 +122,7 @@ impl Snapshot {
     }
 
     /// How to read the log of a failed init container that keeps a service from starting. Empty if there is none.
-    pub(crate) fn init_hint(&self, service: &str) -> String {
+    pub fn init_hint(&self, service: &str) -> String {
         let failed = self
             .failing_containers(service)
             .find(|container| containers::init_container_service(container).is_some());
@@ -123,7 +137,7 @@ impl Snapshot {
     }
 
     /// The time until all running containers have run for [`MIN_READY_MS`], unless they have. No event reports that.
-    pub(crate) fn time_until_stable(&self) -> Option<Duration> {
+    pub(super) fn time_until_stable(&self) -> Option<Duration> {
         let new = self.containers.iter().filter(|it| is_just_started(it, self, MIN_READY_MS));
         let age = new.map(|container| self.taken_at.0.abs_diff(container.since_ms)).min()?;
         Some(Duration::from_millis(MIN_READY_MS - age))
@@ -139,7 +153,7 @@ impl Snapshot {
 
 /// Every container of the selected services was started, and those of older revisions have ended.
 #[must_use]
-pub(crate) fn started(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+pub fn started(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     let mut waiting = snapshot
         .services(filter)
         .filter(|service| service.intent == ServiceIntent::Run && !is_started(snapshot, service));
@@ -148,7 +162,7 @@ pub(crate) fn started(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
 
 /// All selected services are ready. The nodes decide this, as only they know whether they restart a failed container.
 #[must_use]
-pub(crate) fn ready(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+pub fn ready(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     status(
         &mut snapshot
             .services(filter)
@@ -158,7 +172,7 @@ pub(crate) fn ready(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionSta
 
 /// All selected services are ready, and their containers without a health check have run for [`MIN_READY_MS`].
 #[must_use]
-pub(crate) fn ready_and_stable(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+pub fn ready_and_stable(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     ready_for(snapshot, filter, MIN_READY_MS)
 }
 
@@ -166,7 +180,7 @@ pub(crate) fn ready_and_stable(snapshot: &Snapshot, filter: &ServiceFilter) -> C
 /// [`ADOPTION_MIN_READY_MS`]. A container that keeps exiting fails the condition, as the project is down until the
 /// adoption is rolled back.
 #[must_use]
-pub(crate) fn adopted(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+pub fn adopted(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     let crash_loop =
         snapshot.services(filter).filter(|service| !service.ready).find_map(|service| {
             let container = snapshot.containers_of(&service.name).find(|container| {
@@ -174,8 +188,10 @@ pub(crate) fn adopted(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
                     && !containers::is_running(container)
                     && container.restarts >= ADOPTION_RESTARTS_MAX
             })?;
-            let Container { name, restarts, .. } = container;
-            let reason = format!("{name} keeps exiting, and was restarted {restarts} times");
+            let reason = FailureReason::KeepsExiting {
+                container: container.name.clone(),
+                restarts: container.restarts,
+            };
             Some(ConditionStatus::Failed { service: service.name.clone(), reason })
         });
     crash_loop.unwrap_or_else(|| ready_for(snapshot, filter, ADOPTION_MIN_READY_MS))
@@ -229,7 +245,7 @@ fn is_working(container: &Container) -> bool {
 
 /// All containers of the selected services were created, whether they run or not.
 #[must_use]
-pub(crate) fn created(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+pub fn created(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     let mut waiting = snapshot.services(filter).filter(|service| {
         let created_containers = snapshot
             .containers_of(&service.name)
@@ -243,7 +259,7 @@ pub(crate) fn created(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
 
 /// No container of the selected services runs or is being started or stopped, and none of their init containers.
 #[must_use]
-pub(crate) fn stopped(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+pub fn stopped(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     let is_any_active = snapshot.containers.iter().any(|container| {
         containers::belongs_to(container, |service| filter.is_empty() || filter.contains(service))
             && !container.one_off
@@ -260,7 +276,7 @@ fn is_starting_or_stopping(container: &Container) -> bool {
 
 /// The selected services and their containers were removed, and without a filter also all networks and volumes.
 #[must_use]
-pub(crate) fn removed(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+pub fn removed(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     let is_selected = |name: &String| filter.is_empty() || filter.contains(name);
     let is_left = snapshot.services.iter().any(|service| is_selected(&service.name))
         || snapshot
@@ -319,8 +335,9 @@ fn status(waiting: &mut dyn Iterator<Item = &Service>) -> ConditionStatus {
         .find(|(service, _)| !waits_for_another(service, &waiting))
         .or_else(|| stuck().next());
     match cause {
-        Some((service, reason)) => {
-            ConditionStatus::Failed { service: service.name.clone(), reason: reason.clone() }
+        Some((service, cause)) => {
+            let reason = FailureReason::Stuck { cause: cause.clone() };
+            ConditionStatus::Failed { service: service.name.clone(), reason }
         }
         None if waiting.is_empty() => ConditionStatus::Done,
         None => ConditionStatus::Waiting,
@@ -333,6 +350,5 @@ fn waits_for_another(service: &Service, waiting: &[&Service]) -> bool {
     waiting.iter().any(|other| other.stuck.is_some() && dependencies.get(&other.name).is_some())
 }
 
-/// Services of a test.
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -1,18 +1,11 @@
 //! Tests of when a deployment counts as ready.
 
 use super::*;
-use crate::containers::tests::container;
+use crate::test_documents::{container, service};
 use serde_json::{Value, json};
 
-/// A service with the given fields in addition to the required ones.
-pub(crate) fn service(name: &str, fields: Value) -> Service {
-    let mut service = json!({
-        "project": "shop", "name": name, "intent": "run", "image": "x", "mode": "replicated",
-        "replicas": 1, "running": 0, "healthy": 0, "ready": false, "revision": "r1",
-        "definition": {},
-    });
-    service.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    serde_json::from_value(service).unwrap()
+fn stuck_with(cause: &str) -> FailureReason {
+    FailureReason::Stuck { cause: cause.into() }
 }
 
 fn snapshot(services: Vec<Service>, containers: Vec<Container>) -> Snapshot {
@@ -44,7 +37,7 @@ fn a_service_is_started_when_all_its_replicas_were_and_the_old_ones_have_ended()
 fn the_service_that_failed_is_named_and_not_one_that_waits_for_it() {
     let waits = json!({"stuck": "waits for web", "definition": {"depends_on": {"web": {}}}});
     let services = vec![service("db", waits), service("web", json!({"stuck": "ended"}))];
-    let failed = ConditionStatus::Failed { service: "web".into(), reason: "ended".into() };
+    let failed = ConditionStatus::Failed { service: "web".into(), reason: stuck_with("ended") };
     assert_eq!(ready(&snapshot(services, vec![]), &ServiceFilter::new()), failed);
 }
 
@@ -79,7 +72,7 @@ fn a_container_that_cannot_start_fails_the_condition() {
     let reason = "shop-web-1: nosuchprogram: executable file not found in $PATH";
     let stuck = || vec![service("web", json!({"stuck": reason}))];
     let failed = container("web", 1, "failed", json!({}));
-    let status = ConditionStatus::Failed { service: "web".into(), reason: reason.into() };
+    let status = ConditionStatus::Failed { service: "web".into(), reason: stuck_with(reason) };
     assert_eq!(started(&snapshot(stuck(), vec![failed.clone()]), &ServiceFilter::new()), status);
     let not_stuck = vec![service("web", json!({}))];
     assert_eq!(
@@ -98,7 +91,7 @@ fn only_the_wanted_services_are_waited_for() {
     let services = vec![service("a", json!({"ready": true})), service("b", json!({"stuck": "x"}))];
     let filter = ServiceFilter::from(["a".to_owned()]);
     assert_eq!(ready(&snapshot(services.clone(), vec![]), &filter), ConditionStatus::Done);
-    let failed = ConditionStatus::Failed { service: "b".into(), reason: "x".into() };
+    let failed = ConditionStatus::Failed { service: "b".into(), reason: stuck_with("x") };
     assert_eq!(ready(&snapshot(services, vec![]), &ServiceFilter::new()), failed);
 }
 
@@ -167,7 +160,8 @@ fn an_adoption_gives_up_on_a_container_that_keeps_exiting() {
     assert_eq!(status("running", json!({"restarts": 8})), ConditionStatus::Waiting);
     let old = json!({"restarts": 8, "revision": "r0"});
     assert_eq!(status("failed", old), ConditionStatus::Waiting);
-    let reason = "shop-web-1 keeps exiting, and was restarted 8 times".into();
+    let reason = FailureReason::KeepsExiting { container: "shop-web-1".into(), restarts: 8 };
+    assert_eq!(reason.to_string(), "shop-web-1 keeps exiting, and was restarted 8 times");
     let failed = ConditionStatus::Failed { service: "web".into(), reason };
     assert_eq!(status("failed", json!({"restarts": 8})), failed);
     assert_eq!(status("stopped", json!({"restarts": 8})), failed);
@@ -181,7 +175,7 @@ fn a_failed_container_fails_the_condition_only_if_its_service_is_stuck() {
     let snapshot = |fields| snapshot(vec![service("web", fields)], vec![failed.clone()]);
     assert_eq!(ready(&snapshot(json!({})), &all), ConditionStatus::Waiting);
     let reason = "shop-web-1: no luck";
-    let status = ConditionStatus::Failed { service: "web".into(), reason: reason.into() };
+    let status = ConditionStatus::Failed { service: "web".into(), reason: stuck_with(reason) };
     assert_eq!(ready(&snapshot(json!({"stuck": reason})), &all), status);
 }
 
@@ -195,7 +189,7 @@ fn create_ends_for_a_service_that_is_stuck_or_needs_no_container() {
     };
     assert_eq!(created(&stopped(json!({})), &all), ConditionStatus::Waiting);
     assert_eq!(created(&stopped(json!({"ready": true})), &all), ConditionStatus::Done);
-    let failed = ConditionStatus::Failed { service: "web".into(), reason: "no place".into() };
+    let failed = ConditionStatus::Failed { service: "web".into(), reason: stuck_with("no place") };
     assert_eq!(created(&stopped(json!({"stuck": "no place"})), &all), failed);
 }
 
