@@ -149,16 +149,18 @@ fn pure_code_does_no_input_or_output() {
     check_files(Path::new("src"), check_purity);
 }
 
+/// `submit.rs` applies only what was admitted. The compiler can't keep other code from building the request itself.
 #[test]
 fn nothing_deploys_around_the_checks() {
     check_files(Path::new("src"), |source| {
-        let may_deploy =
-            ["src/node", "src/api/src/deploy"].iter().any(|it| source.file.starts_with(it));
+        let may_deploy = ["src/node", "src/api/src/deploy/submit.rs"]
+            .iter()
+            .any(|it| source.file.starts_with(it));
         let lines = (1..=source.last_code_line).zip(source.text.lines());
         let sends = lines.filter(|(_, line)| {
             line.contains("Request::Deploy(") && !may_deploy && !source.is_test()
         });
-        let message = "this skips admission, confinement and preflight; use `api::Deployer`";
+        let message = "this skips admission; use `api::Deployer`, or `api::deploy::submit`";
         sends.map(|(line, _)| Violation::at(source, line, message.to_owned())).collect()
     });
 }

@@ -15,6 +15,7 @@ use fizz_scheduler::TakenPortOrName;
 use fizz_wire as wire;
 use tokio::time::timeout;
 
+use super::surroundings::Surroundings;
 use crate::{
     app::App,
     problem::{ApiError, ApiResult},
@@ -36,12 +37,13 @@ struct Found<'a> {
     remote: Vec<wire::ComposeContainer>,
 }
 
-/// Refuses a deployment that must not run beside a project of Docker Compose. With `adopt`, the request is completed
+/// Refuses a deployment that must not run beside a project of Docker Compose. With `adopt`, its surroundings are completed
 /// instead. Returns warnings.
 pub(super) async fn check(
     app: &App,
     project: &ProjectSpec,
-    request: &mut DeployRequest,
+    request: &DeployRequest,
+    surroundings: &mut Surroundings,
     adopt: bool,
 ) -> ApiResult<Vec<FieldError>> {
     let is_deployed = app.backend.view().state.deployments().get(&project.name).is_some();
@@ -66,7 +68,7 @@ pub(super) async fn check(
     let found = Found { project, is_deployed, local: render(app, &local), remote };
     if adopt {
         found.check_adoption(request.dry_run)?;
-        adopt_data(project, &local, request)?;
+        adopt_data(project, &local, request, surroundings)?;
     } else {
         let view = app.backend.view();
         found.check_deployment(
@@ -200,18 +202,19 @@ impl Found<'_> {
     }
 }
 
-/// Adds the replicas that take over data to a request. Fails if any data would be left behind.
+/// Adds the replicas that take over data to the surroundings. Fails if any data would be left behind.
 fn adopt_data(
     project: &ProjectSpec,
     containers: &[ComposeContainer],
-    request: &mut DeployRequest,
+    request: &DeployRequest,
+    surroundings: &mut Surroundings,
 ) -> ApiResult<()> {
     let mut problems = vec![];
     for old in containers {
         let service = project.services.values().find(|spec| spec.name.as_str() == old.service);
         let (Some(service), Some(replica)) = (service, old.replica) else { continue };
         // They are free once the container is set aside.
-        if let Some(all) = &mut request.taken_ports_and_names {
+        if let Some(all) = &mut surroundings.taken_ports_and_names {
             all.retain(|taken| match taken {
                 TakenPortOrName::Name(name) => name.as_str() != old.name,
                 TakenPortOrName::Port { port, .. } => !old.ports.contains(&port.port),
@@ -229,7 +232,7 @@ fn adopt_data(
             DeployMode::Global | DeployMode::GlobalJob => 0,
         };
         if replica <= replicas && data.peek().is_some() {
-            request.adopted_replicas.insert((service.name.clone(), Slot(replica)));
+            surroundings.adopted_replicas.insert((service.name.clone(), Slot(replica)));
         }
         for mount in data {
             let has_no_heir = replica > replicas && mount.kind == ComposeMountKind::AnonymousVolume;
@@ -424,11 +427,12 @@ mod tests {
                 mounts: vec![ComposeMount { kind, source, target, is_writable: true }],
                 ports: vec![],
             };
-            let mut request = DeployRequest::default();
-            let text = text(adopt_data(&shop(new.clone()), &[old], &mut request));
+            let request = DeployRequest::default();
+            let mut surroundings = Surroundings::default();
+            let text = text(adopt_data(&shop(new.clone()), &[old], &request, &mut surroundings));
             match expected {
                 Some(expected) => assert!(text.contains(expected), "{text}"),
-                None => assert_eq!((text.as_str(), request.adopted_replicas.len()), ("ok", 1)),
+                None => assert_eq!((text.as_str(), surroundings.adopted_replicas.len()), ("ok", 1)),
             }
         }
     }

@@ -8,7 +8,6 @@ use fizz_runtime::BuildMemory;
 use fizz_wire::{Deploy, Deployed, Problem};
 use tokio::{net::UnixStream, sync::mpsc};
 
-use super::admission;
 use crate::{
     access::{confinement::Trust, guard::Authenticated},
     app::App,
@@ -47,7 +46,7 @@ impl Deployer {
             (Trust::Confined(rights), own_project(&deploy))
         };
         let app = self.0.clone().limited_to(projects);
-        admission::deploy(&app, trust, deploy).await.map_err(|error| Box::new(error.problem()))
+        super::deploy(&app, trust, deploy).await.map_err(|error| Box::new(error.problem()))
     }
 
     /// Serves the API to the process that loads a source, as to an access token with the role `deploy` for its project.

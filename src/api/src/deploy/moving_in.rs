@@ -10,10 +10,13 @@ use fizz_model::{
     registry::proxy_of_image,
     spec::{NetworkMode, NetworkSpec, ProjectSpec, ServiceSpec, ThirdPartyProxy},
 };
-use fizz_node::{DeployRequest, ENGINE_NETWORKS, FieldError, Refusal, Request, Response};
+use fizz_node::{DeployRequest, ENGINE_NETWORKS, FieldError, Refusal};
 use fizz_runtime::{Neighbour, labels};
 
-use super::{existing_networks::unknown_network, neighbours::Neighbourhood, shadowed_names};
+use super::{
+    admission::Admitted, existing_networks::unknown_network, neighbours::Neighbourhood,
+    shadowed_names, submit,
+};
 use crate::{
     access::confinement::Trust,
     app::App,
@@ -44,10 +47,11 @@ struct Move<'a> {
 pub(super) async fn errors(
     app: &App,
     neighbourhood: &Neighbourhood,
-    project: &ProjectSpec,
-    request: &DeployRequest,
+    admitted: &Admitted,
     adopt: bool,
 ) -> ApiResult<Vec<FieldError>> {
+    let Some(project) = admitted.spec() else { return Ok(vec![]) };
+    let request = admitted.request();
     let view = app.backend.view();
     let deployed = view.state.deployments().get(&project.name);
     if view.address_plan.is_none() || !deployed.map_or(adopt, |deployment| !deployment.overlay) {
@@ -61,9 +65,7 @@ pub(super) async fn errors(
 
 /// Whether a project is in the mesh after this request. Only the node can tell, so it plans the request.
 pub(super) async fn will_be_in_mesh(app: &App, request: &DeployRequest) -> ApiResult<bool> {
-    let plan = Request::Deploy(Box::new(DeployRequest { dry_run: true, ..request.clone() }));
-    let response = app.send_request(plan).await?;
-    Ok(matches!(response, Response::Planned(planned) if planned.overlay))
+    Ok(submit::plan(app, request.clone()).await?.overlay)
 }
 
 /// The reasons not to move a project to the mesh. Unless it is a dry run, they are a refusal.

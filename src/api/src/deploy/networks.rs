@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_model::spec::{NetworkMode, ProjectSpec, ServiceSpec};
-use fizz_node::{DeployRequest, DeploymentPlan, ParsedCompose, PlannedAction, Request, Response};
+use fizz_node::{DeploymentPlan, PlannedAction};
 use fizz_runtime::{RuntimeError, labels};
 use tracing::warn;
 
+use super::{admission::Admitted, submit};
 use crate::{
     app::App,
     members::fan_out,
@@ -15,18 +16,15 @@ use crate::{
 };
 
 /// Creates the new networks of a deployment that declares several, and returns their names. A single network is created
-/// together with its first container, which also reports any error.
-pub(super) async fn create(app: &App, request: &DeployRequest) -> ApiResult<Vec<String>> {
+/// together with its first container, which also reports any error. A dry run creates none.
+pub(super) async fn create(app: &App, admitted: &Admitted) -> ApiResult<Vec<String>> {
     // With several nodes, it is not known yet which of their runtimes need the networks.
     let is_single_node = fan_out::is_single_node(&app.backend.view());
-    let Some(ParsedCompose { project, .. }) = request.parsed_compose.as_deref() else {
-        return Ok(vec![]);
-    };
-    if !is_single_node || project.networks.len() < 2 {
+    let Some(project) = admitted.spec() else { return Ok(vec![]) };
+    if admitted.request().dry_run || !is_single_node || project.networks.len() < 2 {
         return Ok(vec![]);
     }
-    let plan = Request::Deploy(Box::new(DeployRequest { dry_run: true, ..request.clone() }));
-    let Response::Planned(planned) = app.send_request(plan).await? else { return Ok(vec![]) };
+    let planned = submit::plan(app, admitted.request().clone()).await?;
     // Overlay networks span the nodes, and are not created by the container runtime.
     if planned.overlay {
         return Ok(vec![]);

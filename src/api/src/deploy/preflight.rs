@@ -15,19 +15,25 @@ use fizz_node::{DeploymentPlan, FieldError, PlannedAction};
 use fizz_runtime::{RuntimeError, RuntimeInfo};
 use ipnet::IpNet;
 
-use super::networks::networks_of;
+use super::{admission::Admitted, networks::networks_of};
 use crate::{
     app::App,
     members::fan_out::{self, Scope},
     routes::volumes,
 };
 
-/// Checks a planned deployment. If the runtime does not answer a question, that is no error.
+/// Checks the plan of a dry run. If the runtime does not answer a question, that is no error.
 pub(super) async fn check(
     app: &App,
-    project: &ProjectSpec,
+    admitted: &Admitted,
     planned: &DeploymentPlan,
 ) -> Vec<FieldError> {
+    let Some(project) = admitted.spec() else { return vec![] };
+    let request = admitted.request();
+    let has_runtime = request.taken_ports_and_names.is_some();
+    if !request.dry_run || !has_runtime {
+        return vec![];
+    }
     let applied = planned.services.iter().filter(|service| service.action != PlannedAction::Remove);
     let services: Vec<&ServiceSpec> =
         applied.filter_map(|service| Some(&**project.services.get(&service.service)?)).collect();

@@ -13,7 +13,7 @@ use fizz_wire as wire;
 use crate::{
     access::confinement::Trust,
     app::App,
-    deploy::{admission, request::parse_services},
+    deploy::{self, request::parse_services},
     extract::{self, PathParams, QueryParams},
     lookup,
     problem::{ApiError, ApiResult},
@@ -45,7 +45,7 @@ pub(super) async fn deploy(
     extract::Json(deploy): extract::Json<wire::Deploy>,
 ) -> ApiResult<Response> {
     let dry_run = deploy.dry_run;
-    let deployed = admission::deploy(&app, trust, deploy).await?;
+    let deployed = deploy::deploy(&app, trust, deploy).await?;
     Ok(if dry_run {
         Json(deployed.plan).into_response()
     } else {
