@@ -207,8 +207,7 @@ async fn observe_request(State(app): State<App>, request: Request, next: Next) -
     let started = Instant::now();
     let method = request.method().clone();
     let path = request.uri().path().to_owned();
-    let route = request.extensions().get::<MatchedPath>();
-    let route = route.map_or_else(|| "none".to_owned(), |route| route.as_str().to_owned());
+    let route = request.extensions().get::<MatchedPath>().cloned();
     let (process, node, client) = match request.extensions().get::<Peer>() {
         Some(Peer::Local(process)) => (*process, None, None),
         Some(Peer::Member(node)) => (None, Some(node.to_string()), None),
@@ -222,8 +221,11 @@ async fn observe_request(State(app): State<App>, request: Request, next: Next) -
     };
     let status = response.status().as_u16();
     // Clients can send arbitrary methods, but a metric's label must have a limited number of values.
-    let method_label = if route == "none" { "any" } else { method.as_str() };
-    app.backend.metrics.record_request(&route, method_label, status, started.elapsed());
+    let (route, method_label) = match &route {
+        Some(route) => (route.as_str(), method.as_str()),
+        None => ("none", "any"),
+    };
+    app.backend.metrics.record_request(route, method_label, status, started.elapsed());
     let token = response.extensions().get::<GrantName>().map(ToString::to_string);
     if client.is_some() && token.is_none() {
         // Logged at debug level only, as unauthenticated clients can send any number of these.
