@@ -8,7 +8,7 @@ use fizz_model::{Millis, MonotonicTime, NodeId, Now, WallTime};
 use fizz_node::NodeView;
 use fizz_wire::{Alert, AlertKind};
 
-use crate::Condition;
+use crate::{Condition, SubjectPrefix};
 
 /// How long a node must have a witness, or none, until that counts. The others' records take time to arrive.
 const SETTLING_TIME: Millis = Millis::from_secs(10);
@@ -97,8 +97,9 @@ impl BlackoutWatch {
         let cause = format!("the machine of node {name} was down until {started}");
         let topic = format!("{TOPIC} {}", self.started.0);
         let hint = "check with `fizz status` that everything is back";
-        let condition = Condition::new(AlertKind::NodeDown, format!("node:{name}"), &topic, title)
-            .because(cause, hint);
+        let condition =
+            Condition::new(AlertKind::NodeDown, SubjectPrefix::Node.subject(name), &topic, title)
+                .because(cause, hint);
         Condition { observer: Some(view.me), pending_time: Millis(0), ..condition }
     }
 }

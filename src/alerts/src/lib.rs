@@ -17,6 +17,7 @@ mod email;
 mod evidence;
 mod outbox;
 mod silence;
+mod subject;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -33,4 +34,5 @@ pub use evidence::{
 };
 pub use outbox::{Message, Outbox, Undelivered};
 pub use silence::{EVERYTHING, covers};
+pub use subject::SubjectPrefix;
 pub use tracker::{Tracker, Transition};

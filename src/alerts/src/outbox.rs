@@ -14,8 +14,8 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Rejection, Tracker, blackout::is_blackout, silence::silenced_until, sort_by_urgency,
-    tracker::RESOLVE_TIME,
+    Rejection, SubjectPrefix, Tracker, blackout::is_blackout, silence::silenced_until,
+    sort_by_urgency, tracker::RESOLVE_TIME,
 };
 
 /// How long each node has to deliver a message before the next one tries.
@@ -246,7 +246,7 @@ impl Outbox {
         state: &ClusterState,
         now: Now,
     ) -> Vec<Item> {
-        let own_subject = format!("channel:{}", self.channel);
+        let own_subject = SubjectPrefix::Channel.subject(&self.channel);
         let mut items = vec![];
         for episode in tracker.current() {
             let mut alert = episode.alert(state, now);
@@ -315,7 +315,8 @@ impl Outbox {
         now: WallTime,
     ) {
         // If others have reported this node as dead, it was the one that was cut off, and they have told what happened.
-        let own_subject = state.nodes().get(&self.me).map(|node| format!("node:{}", node.name));
+        let own_subject =
+            state.nodes().get(&self.me).map(|node| SubjectPrefix::Node.subject(&node.name));
         let own_death = log.values().find(|entry| {
             Some(&entry.subject) == own_subject.as_ref()
                 && entry.kind == AlertKind::NodeDown.to_string()

@@ -1,5 +1,6 @@
 //! Which alerts a silence covers.
 
+use crate::SubjectPrefix;
 use fizz_cluster::state::ClusterState;
 use fizz_model::WallTime;
 use fizz_wire::Alert;
@@ -10,7 +11,7 @@ pub const EVERYTHING: &str = "*";
 /// Whether a silence with this subject covers an alert.
 #[must_use]
 pub fn covers(subject: &str, alert: &Alert) -> bool {
-    let service = alert.subject.strip_prefix("redundancy:");
+    let service = SubjectPrefix::Redundancy.name_in(&alert.subject);
     [Some(EVERYTHING), Some(&alert.subject), alert.project.as_deref(), service]
         .contains(&Some(subject))
 }

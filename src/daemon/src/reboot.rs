@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use fizz_alerts::{Report, id_with_kind};
+use fizz_alerts::{Report, SubjectPrefix, id_with_kind};
 use fizz_api::Alerts;
 use fizz_cluster::state::{RebootRecord, RebootStage};
 use fizz_io::lock;
@@ -126,7 +126,7 @@ impl Rebooter {
 fn unhealthy(report: &Report, reboot: &RebootRecord, me: &str) -> Option<String> {
     let kinds =
         [SubjectKind::Node, SubjectKind::Service, SubjectKind::Volume, SubjectKind::Address];
-    let own = format!("node:{me}");
+    let own = SubjectPrefix::Node.subject(me);
     let subjects = report.subjects().into_iter().filter(|it| kinds.contains(&it.kind));
     let mut awaited = subjects.filter_map(|subject| {
         let mut problems = report.problems.iter().filter(|it| it.subject == subject.name);

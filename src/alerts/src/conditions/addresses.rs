@@ -8,7 +8,7 @@ use fizz_node::{
 use fizz_wire::AlertKind;
 
 use crate::{
-    Assessment, Condition,
+    Assessment, Condition, SubjectPrefix,
     assessment::{Deadline, Verdict},
 };
 
@@ -19,7 +19,7 @@ const JOB_TIME_MAX: Millis = Millis::from_secs(120);
 pub(super) fn assess(view: &NodeView, assessment: &mut Assessment) {
     for floating in view.all_floating() {
         let address = floating.address;
-        let subject = format!("address:{address}");
+        let subject = SubjectPrefix::Address.subject(address);
         assessment.address(subject.clone(), verdict(view, &floating, &subject));
         assessment.problems(floating.unable_nodes().map(|(node, why)| {
             let name = view.name_of(node);

@@ -6,7 +6,7 @@ use fizz_doctor::Failure;
 use fizz_node::NodeView;
 use fizz_wire::{AlertKind, CheckName};
 
-use crate::Condition;
+use crate::{Condition, SubjectPrefix};
 
 /// The failures without those that concern a member that is down or gone, as its own state explains them.
 pub(super) fn problems(view: &NodeView, failures: &[Failure]) -> Vec<Condition> {
@@ -47,9 +47,10 @@ fn problem(me: &str, node: &str, failures: &[&Failure]) -> Option<Condition> {
     let title = format!("node {me}: {}", finding.fault);
     let topic = format!("check {check}");
     let is_disconnected = peer.is_some() && CheckName::from(*check) == CheckName::Udp;
-    let condition = Condition::new(AlertKind::CheckFailed, format!("node:{node}"), &topic, title)
-        .critical_if(is_disconnected)
-        .because(causes.join("; "), format!("fizz doctor --node {me}"));
+    let condition =
+        Condition::new(AlertKind::CheckFailed, SubjectPrefix::Node.subject(node), &topic, title)
+            .critical_if(is_disconnected)
+            .because(causes.join("; "), format!("fizz doctor --node {me}"));
     Some(condition)
 }
 

@@ -5,7 +5,7 @@ use fizz_model::{Millis, WallTime};
 use fizz_node::{ConfiguredBackup, NodeView, describe_data, describe_loss, describe_outdated_copy};
 use fizz_wire::AlertKind;
 
-use crate::Condition;
+use crate::{Condition, SubjectPrefix};
 
 /// A standby copy is out of date after this many intervals, and after at least [`COPY_TIME_MAX`].
 const MISSED_COPIES_MAX: u64 = 3;
@@ -55,7 +55,7 @@ fn losses(view: &NodeView) -> Vec<Condition> {
         let hint = hint.join("; ");
         let problem = Condition::new(
             AlertKind::DataLost,
-            format!("volume:{}", key.name),
+            SubjectPrefix::Volume.subject(&key.name),
             &format!("data on {node}"),
             title,
         );
@@ -94,7 +94,7 @@ fn failed_backups(view: &NodeView, now: WallTime) -> Vec<Condition> {
             let title = format!("the backup of {source} on {node} {outcome}");
             let problem = Condition::new(
                 AlertKind::BackupFailed,
-                format!("volume:{source}"),
+                SubjectPrefix::Volume.subject(source),
                 &format!("backup on {node}"),
                 title,
             );
@@ -149,8 +149,12 @@ fn stale_copies(view: &NodeView, now: WallTime) -> impl Iterator<Item = Conditio
             None => return None,
         };
         let title = format!("the standby copies of volume {name} are out of date");
-        let problem =
-            Condition::new(AlertKind::StandbyStale, format!("volume:{name}"), "standby", title);
+        let problem = Condition::new(
+            AlertKind::StandbyStale,
+            SubjectPrefix::Volume.subject(name),
+            "standby",
+            title,
+        );
         Some(problem.in_project(&project.name).because(cause, "fizz volume ls"))
     })
 }

@@ -9,7 +9,7 @@ use fizz_node::{
 use fizz_wire::AlertKind;
 
 use crate::{
-    Assessment, Condition,
+    Assessment, Condition, SubjectPrefix,
     assessment::{Deadline, Verdict},
 };
 
@@ -20,7 +20,7 @@ pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment
     for zone in view.dns_zones() {
         let name = zone.name;
         let desired = zone.desired(now);
-        let subject = format!("dns:{name}");
+        let subject = SubjectPrefix::Dns.subject(name);
         let state = zone.state(&desired);
         let names_dead_node = zone.published_nodes().any(|node| view.is_dead(node));
         let title = if names_dead_node {

@@ -12,7 +12,7 @@ use fizz_node::{LinkState, NodeView};
 use fizz_wire::{AlertKind, Gateway, SubjectKind};
 
 use crate::{
-    Assessment, Condition, Evidence,
+    Assessment, Condition, Evidence, SubjectPrefix,
     assessment::{Deadline, Verdict},
     condition::STEP_TIME_MAX,
 };
@@ -101,8 +101,9 @@ pub fn missing_port(
 }
 
 fn link_problem(name: &NeighbourName, state: LinkState) -> Option<Condition> {
-    let condition =
-        |title| Condition::new(AlertKind::LinkDown, format!("neighbour:{name}"), "link", title);
+    let condition = |title| {
+        Condition::new(AlertKind::LinkDown, SubjectPrefix::Neighbour.subject(name), "link", title)
+    };
     match state {
         LinkState::Invited | LinkState::Expired | LinkState::Up => None,
         LinkState::Down => Some(

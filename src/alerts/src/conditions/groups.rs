@@ -3,13 +3,13 @@
 use fizz_node::NodeView;
 use fizz_wire::AlertKind;
 
-use crate::{Assessment, Condition, condition::STEP_TIME_MAX};
+use crate::{Assessment, Condition, SubjectPrefix, condition::STEP_TIME_MAX};
 
 pub(super) fn assess(view: &NodeView, assessment: &mut Assessment) {
     for group in view.groups.iter().filter(|group| group.missing < group.members) {
         let Some(fate) = &group.shared_fate else { continue };
         let name = format!("{}/{}", group.project, group.name);
-        let subject = format!("redundancy:{name}");
+        let subject = SubjectPrefix::Redundancy.subject(&name);
         let title = format!("one failure can take several members of the group {name}");
         let problem =
             Condition::new(AlertKind::ReplicasOnOneNode, subject.clone(), "members", title)

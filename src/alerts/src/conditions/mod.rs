@@ -16,7 +16,7 @@ use fizz_model::{Millis, WallTime};
 use fizz_node::NodeView;
 use fizz_wire::{Alert, AlertKind, AlertSeverity, Certificate, CertificateState};
 
-use crate::{Assessment, Condition, Evidence, LocalFacts};
+use crate::{Assessment, Condition, Evidence, LocalFacts, SubjectPrefix};
 pub use federation::missing_port;
 pub use notices::notices;
 use services::ClusterIndex;
@@ -76,7 +76,7 @@ pub fn sort_by_urgency(alerts: &mut [Alert]) {
     alerts.sort_by_cached_key(|alert| {
         (
             alert.severity != AlertSeverity::Critical,
-            !alert.subject.starts_with("node:"),
+            SubjectPrefix::Node.name_in(&alert.subject).is_none(),
             alert.id.clone(),
         )
     });
@@ -103,7 +103,7 @@ fn certificate_problem(certificate: &Certificate, now: WallTime) -> Option<Condi
     };
     let mut condition = Condition::new(
         AlertKind::CertificateFailing,
-        format!("certificate:{name}"),
+        SubjectPrefix::Certificate.subject(name),
         "validity",
         title,
     )
@@ -120,9 +120,13 @@ fn certificate_problem(certificate: &Certificate, now: WallTime) -> Option<Condi
 fn failing_channels(view: &NodeView) -> impl Iterator<Item = Condition> {
     view.state.channels().iter().filter_map(|(name, channel)| {
         let title = format!("channel {name} does not accept notifications");
-        let condition =
-            Condition::new(AlertKind::ChannelFailing, format!("channel:{name}"), "delivery", title)
-                .because(&channel.failure.as_ref()?.reason, format!("fizz notify test {name}"));
+        let condition = Condition::new(
+            AlertKind::ChannelFailing,
+            SubjectPrefix::Channel.subject(name),
+            "delivery",
+            title,
+        )
+        .because(&channel.failure.as_ref()?.reason, format!("fizz notify test {name}"));
         Some(Condition { pending_time: CHANNEL_PENDING_TIME, ..condition })
     })
 }

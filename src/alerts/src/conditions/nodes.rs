@@ -9,7 +9,7 @@ use fizz_node::{NodeView, RuntimeStatus, UpgradeBlocker, UpgradeStep, reboot::Re
 use fizz_wire::AlertKind;
 
 use crate::{
-    Assessment, Condition, Evidence, LocalFacts,
+    Assessment, Condition, Evidence, LocalFacts, SubjectPrefix,
     assessment::{Deadline, Verdict},
     condition::{COPY_TIME_MAX, STEP_TIME_MAX},
 };
@@ -49,7 +49,7 @@ pub(super) fn assess(
         } else {
             Verdict::Ok
         };
-        assessment.node(format!("node:{}", node.name), verdict);
+        assessment.node(SubjectPrefix::Node.subject(&node.name), verdict);
     }
 }
 
@@ -63,7 +63,7 @@ impl Member<'_> {
     fn problem(&self, kind: impl Into<AlertKind>, topic: &str, title: &str) -> Condition {
         Condition::new(
             kind,
-            format!("node:{}", self.name),
+            SubjectPrefix::Node.subject(&self.name),
             topic,
             format!("node {} {title}", self.name),
         )
@@ -153,8 +153,13 @@ pub(super) fn failed_upgrade(view: &NodeView) -> Option<Condition> {
     let hint =
         "`fizz cluster upgrade resume` tries again, and `fizz cluster upgrade abort` ends it";
     Some(
-        Condition::new(AlertKind::UpgradeFailed, format!("node:{name}"), "upgrade", title)
-            .because(&*why, hint),
+        Condition::new(
+            AlertKind::UpgradeFailed,
+            SubjectPrefix::Node.subject(name),
+            "upgrade",
+            title,
+        )
+        .because(&*why, hint),
     )
 }
 
@@ -166,7 +171,7 @@ pub(super) fn failed_reboot(view: &NodeView, now: WallTime) -> Option<Condition>
     let title = format!("the reboot has stopped at node {name}");
     let hint = "run `fizz node reboot` again with the remaining nodes, or end it with `fizz node reboot --abort`";
     Some(
-        Condition::new(AlertKind::RebootFailed, format!("node:{name}"), "reboot", title)
+        Condition::new(AlertKind::RebootFailed, SubjectPrefix::Node.subject(name), "reboot", title)
             .because(why, hint),
     )
 }
@@ -179,7 +184,12 @@ pub(super) fn own_problems(
 ) -> Vec<Condition> {
     let name = view.name_of(view.me);
     let problem = |kind, topic: &str, title: &str| {
-        Condition::new(kind, format!("node:{name}"), topic, format!("node {name}: {title}"))
+        Condition::new(
+            kind,
+            SubjectPrefix::Node.subject(&name),
+            topic,
+            format!("node {name}: {title}"),
+        )
     };
     let doctor = format!("fizz doctor --node {name}");
     let mut all = Vec::new();

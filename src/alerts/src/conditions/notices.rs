@@ -5,14 +5,14 @@ use fizz_model::{Millis, ServiceName, WallTime, counted};
 use fizz_node::{NodeView, leftover_data_name};
 use fizz_wire::AlertKind;
 
-use crate::Condition;
+use crate::{Condition, SubjectPrefix};
 
 /// The conditions of the notices in a node's state.
 pub fn notices(view: &NodeView) -> impl Iterator<Item = Condition> {
     let open = view.state.notices().iter().filter(|(_, notice)| !notice.is_acknowledged);
     open.map(|(id, notice)| {
         let NoticeRecord { project, data, .. } = &**notice;
-        let subject = format!("volume:{data}");
+        let subject = SubjectPrefix::Volume.subject(data);
         let acknowledge = format!("then run `fizz alert ack {subject}`");
         let condition = match &notice.kind {
             NoticeKind::WritesLost { copy, kept } => {
@@ -63,7 +63,7 @@ fn failed_hook(
 }
 
 fn kept_files(view: &NodeView, notice: &NoticeRecord, paths: &[String], count: u64) -> Condition {
-    let subject = format!("volume:{}", notice.data);
+    let subject = SubjectPrefix::Volume.subject(&notice.data);
     let title = format!("{} lacks Git's version of {}", notice.project, counted(count, "file"));
     let rest = if count > paths.len() as u64 { ", ..." } else { "" };
     let node = view.name_of(notice.node);
@@ -76,7 +76,7 @@ fn kept_files(view: &NodeView, notice: &NoticeRecord, paths: &[String], count: u
 
 fn backups(view: &NodeView, notice: &NoticeRecord, about: &BackupNotice) -> Condition {
     let data = &notice.data;
-    let subject = format!("volume:{data}");
+    let subject = SubjectPrefix::Volume.subject(data);
     let acknowledge = format!("`fizz alert ack {subject}`");
     let (kind, title, cause, hint) = match about {
         BackupNotice::RestoreFailed { reason } => (

@@ -9,7 +9,7 @@ use fizz_node::{
 use fizz_wire::AlertKind;
 
 use crate::{
-    Assessment, Condition,
+    Assessment, Condition, SubjectPrefix,
     assessment::{Deadline, Verdict},
 };
 
@@ -22,7 +22,7 @@ const PREPARING_TIME_MAX: Millis = Millis::from_secs(3_600);
 pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment) {
     for source in view.sources() {
         assessment.source(
-            format!("source:{}", source.project),
+            SubjectPrefix::Source.subject(&source.project),
             source.project,
             verdict(&source, now),
         );
@@ -57,7 +57,13 @@ fn verdict(source: &Source<'_>, now: WallTime) -> Verdict {
     let project = source.project;
     let problem = |what: &str| {
         let title = format!("the source of {project} {what}");
-        problem(AlertKind::SourceFailing, format!("source:{project}"), "deployment", project, title)
+        problem(
+            AlertKind::SourceFailing,
+            SubjectPrefix::Source.subject(project),
+            "deployment",
+            project,
+            title,
+        )
     };
     let see_logs = format!("see `fizz git logs {project}`");
     let outage = |failures: &Failures| {
@@ -109,12 +115,19 @@ fn failed_rollout(project: &ProjectName, failure: &FailedRolloutRecord) -> Condi
     );
     // Only `--since` includes the logs of the containers that the rollback has removed.
     let hint = format!("see `fizz -p {project} logs --since 24h`, then deploy a fix");
-    problem(AlertKind::RolloutFailed, format!("source:{project}"), "rollout", project, title)
-        .because(&*failure.reason, hint)
+    problem(
+        AlertKind::RolloutFailed,
+        SubjectPrefix::Source.subject(project),
+        "rollout",
+        project,
+        title,
+    )
+    .because(&*failure.reason, hint)
 }
 
 fn image_problem(image: &FollowedImage<'_>, now: WallTime) -> Option<Condition> {
-    let subject = format!("image:{}/{}", image.project, image.services.first()?.name);
+    let subject =
+        SubjectPrefix::Image.subject(format!("{}/{}", image.project, image.services.first()?.name));
     let problem =
         |title| problem(AlertKind::ImageOutdated, subject, "update", image.project, title);
     if let Some(failures) = image.check()?.failure.as_ref().filter(|it| is_lasting(it, now)) {

@@ -6,7 +6,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use fizz_alerts::{EVERYTHING, PROXY_LISTENER, covers, notices, sort_by_urgency};
+use fizz_alerts::{EVERYTHING, PROXY_LISTENER, SubjectPrefix, covers, notices, sort_by_urgency};
 use fizz_cluster::state::SilenceRecord;
 use fizz_model::{Millis, ServiceKey};
 use fizz_node::{NodeView, RecordRequest, Request};
@@ -123,9 +123,8 @@ fn concerns_caller(app: &App, view: &NodeView, alert: &wire::Alert) -> bool {
         || [AlertKind::NodeDown, AlertKind::RuntimeDown].contains(&alert.kind)
         || (alert.kind == AlertKind::CheckFailed && alert.severity == wire::AlertSeverity::Critical)
         || (alert.kind == AlertKind::ListenerFailed && alert.id.ends_with(PROXY_LISTENER))
-        || alert
-            .subject
-            .strip_prefix("certificate:")
+        || SubjectPrefix::Certificate
+            .name_in(&alert.subject)
             .is_some_and(|name| uses_certificate(app, view, name))
 }
 
@@ -156,8 +155,10 @@ fn to_wire(subject: &str, record: &SilenceRecord) -> wire::Silence {
 
 /// A token for some projects may silence those, and their services.
 fn require_right(app: &App, subject: &str) -> ApiResult<()> {
-    let subject =
-        ["image:", "source:"].iter().find_map(|it| subject.strip_prefix(it)).unwrap_or(subject);
+    let subject = [SubjectPrefix::Image, SubjectPrefix::Source]
+        .iter()
+        .find_map(|it| it.name_in(subject))
+        .unwrap_or(subject);
     let project = subject.split_once('/').map_or(subject, |(project, _)| project);
     if app.is_visible(project) { Ok(()) } else { app.require_all_projects("this silence") }
 }
@@ -196,29 +197,35 @@ async fn silence(
 /// Whether a subject names something. A silence for a misspelled name would have no effect.
 fn exists(app: &App, view: &NodeView, subject: &str) -> bool {
     let state = &view.state;
-    match (subject.split_once(':'), subject.split_once('/')) {
-        (Some(("node", name)), _) => state.members().any(|(_, node)| node.name.as_str() == name),
-        (Some(("volume", name)), _) => state.all_data().any(|(key, _)| key.name == name),
-        (Some(("channel", name)), _) => {
+    match (SubjectPrefix::split(subject), subject.split_once('/')) {
+        (Some((SubjectPrefix::Node, name)), _) => {
+            state.members().any(|(_, node)| node.name.as_str() == name)
+        }
+        (Some((SubjectPrefix::Volume, name)), _) => {
+            state.all_data().any(|(key, _)| key.name == name)
+        }
+        (Some((SubjectPrefix::Channel, name)), _) => {
             state.channels().iter().any(|(channel, _)| channel.as_str() == name)
         }
-        (Some(("neighbour", name)), _) => {
+        (Some((SubjectPrefix::Neighbour, name)), _) => {
             state.neighbours().iter().any(|(it, _)| it.as_str() == name)
         }
-        (Some(("address", name)), _) => {
+        (Some((SubjectPrefix::Address, name)), _) => {
             view.all_floating().any(|it| it.address.to_string() == name)
         }
-        (Some(("dns", name)), _) => view.dns_zones().any(|zone| zone.name.as_str() == name),
-        (Some(("source" | "image", name)), _) => {
+        (Some((SubjectPrefix::Dns, name)), _) => {
+            view.dns_zones().any(|zone| zone.name.as_str() == name)
+        }
+        (Some((SubjectPrefix::Source | SubjectPrefix::Image, name)), _) => {
             let project = name.split('/').next().and_then(|project| project.parse().ok());
             project.is_some_and(|it| {
                 state.sources().get(&it).is_some() || state.deployments().get(&it).is_some()
             })
         }
-        (Some(("certificate", name)), _) => {
+        (Some((SubjectPrefix::Certificate, name)), _) => {
             render::certificates(view, (app.backend.clock)().wall).iter().any(|it| it.name == name)
         }
-        (Some(_), _) => false,
+        (Some((SubjectPrefix::Redundancy, _)), _) => false,
         (None, Some((project, service))) => {
             let key = project.parse().ok().zip(service.parse().ok());
             key.is_some_and(|(project, service)| {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use axum::{Json, extract::State};
+use fizz_alerts::SubjectPrefix;
 use fizz_cluster::state::{DataKey, RebootRecord, RebootStage};
 use fizz_model::{Millis, NodeId, ServiceKey, WallTime};
 use fizz_node::{
@@ -69,9 +70,9 @@ async fn start(
     let mut problems = app.backend.alerts.current();
     problems.retain(|it| it.kind != AlertKind::RebootFailed);
     // A node that is in serious trouble is always waited for.
-    let known = problems
-        .iter()
-        .filter(|it| !(it.subject.starts_with("node:") && it.severity == AlertSeverity::Critical));
+    let known = problems.iter().filter(|it| {
+        SubjectPrefix::Node.name_in(&it.subject).is_none() || it.severity != AlertSeverity::Critical
+    });
     let known_alerts = known.clone().map(fizz_alerts::id_with_kind).collect();
     let reboot = RebootRecord { started: now, nodes, timeout, known_alerts, is_aborted: false };
     let start = RebootRequest::Start(reboot.clone());

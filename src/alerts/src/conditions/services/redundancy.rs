@@ -5,7 +5,7 @@ use fizz_wire::AlertKind;
 
 use super::Service;
 use crate::{
-    Condition,
+    Condition, SubjectPrefix,
     assessment::{Assessment, Deadline, Verdict},
     condition::{COPY_TIME_MAX, STEP_TIME_MAX},
 };
@@ -22,7 +22,7 @@ impl Service<'_> {
         if others.is_empty() || others.iter().any(|it| it.node != first.node) {
             return;
         }
-        let subject = format!("redundancy:{}", self.key);
+        let subject = SubjectPrefix::Redundancy.subject(&self.key);
         let node = self.view.name_of(first.node);
         let cause = format!("all {} replicas run on {node}", self.live.len());
         let title = format!("{} depends on one node", self.key);
