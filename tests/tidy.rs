@@ -182,6 +182,11 @@ fn requests_to_outside_servers_honour_the_proxies() {
 }
 
 #[test]
+fn the_command_line_builds_no_routes() {
+    check_files(Path::new("src"), check_routes);
+}
+
+#[test]
 fn types_for_binary_formats_have_a_fixed_layout() {
     check_files(Path::new("src"), check_layout);
 }
@@ -260,6 +265,17 @@ fn assert_no_violations(mut violations: Vec<Violation>) {
     violations.sort();
     let lines: Vec<String> = violations.iter().map(ToString::to_string).collect();
     assert!(lines.is_empty(), "\n\n{}\n", lines.join("\n"));
+}
+
+fn check_routes(source: &Source) -> Vec<Violation> {
+    if !matches!(source.crate_name(), Some("cli" | "lab")) {
+        return vec![];
+    }
+    find_violations(source, &source.references, |reference| {
+        has_prefix(&reference.path, &["fizz_client", "Route"]).then(|| {
+            "this builds a route of the API; call a method in `client::operations`".to_owned()
+        })
+    })
 }
 
 fn check_purity(source: &Source) -> Vec<Violation> {
@@ -459,6 +475,13 @@ mod tests {
                 "{code}"
             );
         }
+    }
+
+    #[test]
+    fn a_route_is_found_in_the_command_line_and_accepted_in_the_daemon() {
+        let text = "use fizz_client::{Client, Route};\n";
+        assert_eq!(check_routes(&file("src/cli/src/version.rs", text)).len(), 1);
+        assert_eq!(check_routes(&file("src/daemon/src/version.rs", text)), []);
     }
 
     #[test]

@@ -13,8 +13,8 @@ use std::{
     time::Duration,
 };
 
-use fizz_client::{Client, Error, Route};
-use fizz_wire::{ProblemKind, Version};
+use fizz_client::{Client, Error};
+use fizz_wire::ProblemKind;
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
@@ -181,8 +181,7 @@ pub async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), Err
     let mut restarts = 0;
     loop {
         // A daemon that was stopped by a signal accepts the connection, but never answers.
-        let route = Route::new(&["version"]);
-        let version = tokio::time::timeout(REQUEST_TIMEOUT, client.get::<Version>(&route)).await;
+        let version = tokio::time::timeout(REQUEST_TIMEOUT, client.version()).await;
         let is_ready = version.is_ok_and(|answer| match answer {
             Ok(version) => version.runtime.is_some(),
             // The daemon of a cloned node gets no further.

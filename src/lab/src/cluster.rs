@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fizz_client::{Client, Error, Route};
-use fizz_wire::{Node, NodeState};
+use fizz_client::{Client, Error};
+use fizz_wire::NodeState;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::{process::Command, time::Instant};
 
@@ -48,9 +48,7 @@ pub async fn wait_until_all_alive(paths: &LabPaths, record: LabRecord) -> Result
     for node in record.nodes() {
         let client = Client::for_host(&paths.host(node))?;
         loop {
-            let route = Route::new(&["nodes"]);
-            let peers =
-                tokio::time::timeout(REQUEST_TIMEOUT, client.get::<Vec<Node>>(&route)).await;
+            let peers = tokio::time::timeout(REQUEST_TIMEOUT, client.nodes()).await;
             let peers = peers.unwrap_or_else(|_| Ok(Vec::new()))?;
             let alive = peers.iter().filter(|peer| peer.state == NodeState::Alive).count();
             if alive == usize::from(record.nodes) {
