@@ -22,6 +22,7 @@ mod none;
 mod options;
 mod progress;
 mod registry_client;
+mod released;
 mod signals;
 mod traffic;
 mod weak_map;

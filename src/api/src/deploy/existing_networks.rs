@@ -34,7 +34,7 @@ impl ExistingNetworks {
         if names.is_empty() {
             return Self::default();
         }
-        let mut existing = match app.backend.runtime.as_docker() {
+        let mut existing = match app.backend.runtime.docker_api() {
             Some(docker) => match timeout(RUNTIME_TIMEOUT, Self::ask(docker, &names)).await {
                 Ok(Ok(existing)) => existing,
                 Ok(Err(error)) => Self::failed(error.to_string()),

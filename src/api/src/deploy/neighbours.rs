@@ -65,7 +65,7 @@ impl Neighbourhood {
         if let Some(node) = other_home(&app.backend.view(), project) {
             return self.engine_of_member(app, project, node).await;
         }
-        let Some(docker) = app.backend.runtime.as_docker() else { return Ok(None) };
+        let Some(docker) = app.backend.runtime.docker_api() else { return Ok(None) };
         let neighbours = self.containers(app, project).await?.to_vec();
         let existing = self.networks(app, project).await;
         Ok(Some(HomeEngine {
@@ -119,7 +119,7 @@ fn neighbour(EngineContainer { name, image, labels, networks }: EngineContainer)
 }
 
 async fn list(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResult<Vec<Neighbour>> {
-    let Some(docker) = app.backend.runtime.as_docker() else { return Ok(vec![]) };
+    let Some(docker) = app.backend.runtime.docker_api() else { return Ok(vec![]) };
     Ok(visible_neighbours(app, project, trust, docker.neighbours().await?))
 }
 

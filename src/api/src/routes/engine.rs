@@ -29,7 +29,7 @@ pub(super) fn route() -> Route {
 }
 
 async fn show(State(app): State<App>) -> ApiResult<Json<EngineContents>> {
-    let Some(docker) = app.backend.runtime.as_docker() else {
+    let Some(docker) = app.backend.runtime.docker_api() else {
         return Ok(Json(EngineContents::default()));
     };
     Ok(Json(EngineContents {

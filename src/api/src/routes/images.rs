@@ -277,7 +277,7 @@ pub(super) async fn build(
         if let Some(confinement) = confinement {
             let why = "the right `build` needs a node with Docker";
             let docker =
-                runtime.as_docker().ok_or_else(|| RuntimeError::Unsupported(why.to_owned()))?;
+                runtime.docker_api().ok_or_else(|| RuntimeError::Unsupported(why.to_owned()))?;
             return docker
                 .build_confined(confinement, request, context, credentials, progress)
                 .await;

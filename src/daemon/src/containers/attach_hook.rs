@@ -121,7 +121,7 @@ impl AttachHook {
         if is_trial() {
             return Ok(false);
         }
-        let Some(docker) = self.runtime.as_docker() else { return Ok(false) };
+        let Some(docker) = self.runtime.docker_api() else { return Ok(false) };
         let Ok(program) = current_exe() else { return Ok(false) };
         if self.listener.is_none() || !program.is_file() {
             return Ok(false);

@@ -112,7 +112,7 @@ impl ContainerInspector {
         let RuntimeState::Exited { code, oom_killed, finished_at } = container.state else {
             return Ok(None);
         };
-        let Some(docker) = self.runtime.as_docker() else { return Ok(None) };
+        let Some(docker) = self.runtime.docker_api() else { return Ok(None) };
         let view = self.view.borrow().clone();
         let Some(record) = view.state.container(container.container) else { return Ok(None) };
         let service = view.state.services().get(&record.service);
@@ -298,7 +298,7 @@ impl ContainerInspector {
     /// The networks of the engine that containers of the mesh can join.
     async fn engine_networks(&self) -> Result<Vec<Device>, RuntimeError> {
         let is_in_mesh = self.view.borrow().address_plan.is_some();
-        let Some(docker) = self.runtime.as_docker() else { return Ok(vec![]) };
+        let Some(docker) = self.runtime.docker_api() else { return Ok(vec![]) };
         if !is_in_mesh || docker.flavour().await? != Flavour::Docker {
             return Ok(vec![]);
         }

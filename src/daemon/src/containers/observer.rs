@@ -234,7 +234,7 @@ impl Observer {
         activity: &Activity,
     ) -> Result<Infallible, Disconnected> {
         let is_in_mesh = self.views.borrow().address_plan.is_some();
-        let mut network_changes = match self.runtime.as_docker() {
+        let mut network_changes = match self.runtime.docker_api() {
             Some(docker) if is_in_mesh => {
                 docker.network_changes().ready_chunks(CHANGES_MAX).boxed()
             }

@@ -23,7 +23,7 @@ pub(super) struct OtherContainers {
 
 impl OtherContainers {
     pub(super) fn new(runtime: &dyn Runtime, node: NodeId) -> Self {
-        Self::with_changes(runtime.as_docker().map(|docker| docker.changes_of_others(node)))
+        Self::with_changes(runtime.docker_api().map(|docker| docker.changes_of_others(node)))
     }
 
     fn with_changes(changes: Option<BoxStream<'static, ()>>) -> Self {

@@ -39,7 +39,7 @@ use fizz_model::{
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
 
-use crate::BuildMemory;
+use crate::{BuildMemory, Docker};
 
 /// A runtime's version and settings, and the resources of its machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +88,14 @@ pub trait Runtime: Send + Sync + 'static {
     /// The runtime's version and settings. An error if it does not answer.
     fn info(&self) -> Reply<'_, RuntimeInfo>;
 
-    /// The runtime itself, if it has more functions than this trait.
+    /// What only Docker's API offers, if the runtime is Docker or Podman. These share their machine with other tools.
+    #[doc(hidden)]
+    fn docker_api(&self) -> Option<&Docker> {
+        // A runtime of another crate may offer it only through the released method.
+        self.as_any()?.downcast_ref()
+    }
+
+    /// The released form of [`Self::docker_api`].
     #[doc(hidden)]
     fn as_any(&self) -> Option<&dyn std::any::Any> {
         None

@@ -138,10 +138,10 @@ pub(super) async fn observe(
     engine: &Engine,
     id: &str,
 ) -> Result<Option<ObservedContainer>, RuntimeError> {
-    Ok(observe_with_hook(engine, id).await?.map(|container| container.observed))
+    Ok(inspect_container(engine, id).await?.map(|container| container.observed))
 }
 
-pub(super) async fn observe_with_hook(
+pub(super) async fn inspect_container(
     engine: &Engine,
     id: &str,
 ) -> Result<Option<InspectedContainer>, RuntimeError> {

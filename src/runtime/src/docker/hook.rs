@@ -130,12 +130,12 @@ impl Docker {
 
     /// Like [`crate::Runtime::observe`], but also tells whether the container runs the hook.
     #[doc(hidden)]
-    pub async fn observe_with_hook(
+    pub async fn inspect_container(
         &self,
         id: &RuntimeId,
     ) -> Result<Option<InspectedContainer>, RuntimeError> {
         let engine = self.connection.engine().await?;
-        containers::observe_with_hook(&engine, &id.0).await
+        containers::inspect_container(&engine, &id.0).await
     }
 
     /// Makes a container share its containerd shim with all others of this name, unless its image declares volumes. An idle

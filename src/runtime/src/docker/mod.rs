@@ -18,6 +18,7 @@ mod errors;
 mod events;
 mod flavour;
 mod frames;
+mod handle;
 mod hook;
 mod http_client;
 mod freezer;
@@ -66,16 +67,9 @@ use super::{
 };
 
 pub use self::{
-    buildkit::confined::BuildConfinement, flavour::Flavour, hook::Hook, neighbours::Neighbour,
-    observed::InspectedContainer,
+    buildkit::confined::BuildConfinement, flavour::Flavour, handle::Docker, hook::Hook,
+    neighbours::Neighbour, observed::InspectedContainer,
 };
-
-/// An engine on this node that supports Docker's API: Docker or Podman.
-#[derive(Clone, Debug)]
-pub struct Docker {
-    connection: Arc<Connection>,
-    cdi_dirs: CdiDirs,
-}
 
 impl Docker {
     /// The engine behind a Unix socket, Docker or Podman. The first call connects to it.
@@ -124,15 +118,6 @@ impl Docker {
     }
 }
 
-impl dyn Runtime {
-    /// The runtime as Docker or Podman, which share their machine with other tools. `None` for other runtimes.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn as_docker(&self) -> Option<&Docker> {
-        self.as_any()?.downcast_ref()
-    }
-}
-
 impl Runtime for Docker {
     fn info(&self) -> Reply<'_, RuntimeInfo> {
         Box::pin(async {
@@ -159,6 +144,10 @@ impl Runtime for Docker {
                 oci_runtimes: info.runtimes.unwrap_or_default().into_keys().collect(),
             })
         })
+    }
+
+    fn docker_api(&self) -> Option<&Docker> {
+        Some(self)
     }
 
     fn as_any(&self) -> Option<&dyn std::any::Any> {

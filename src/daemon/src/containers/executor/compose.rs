@@ -18,7 +18,7 @@ impl ExecutorState {
         &self,
         launch: &Launch,
     ) -> Result<Option<RuntimeId>, Failure> {
-        if let Some(docker) = self.runtime.as_docker()
+        if let Some(docker) = self.runtime.docker_api()
             && !docker.may_have_set_aside().await.map_err(runtime_failure)?
         {
             return Ok(None);

@@ -108,8 +108,8 @@ impl ExecutorState {
     }
 
     async fn inspect_before_start(&self, id: &RuntimeId) -> Result<InspectedContainer, Failure> {
-        let inspected = match self.runtime.as_docker() {
-            Some(docker) => docker.observe_with_hook(id).await.map_err(runtime_failure)?,
+        let inspected = match self.runtime.docker_api() {
+            Some(docker) => docker.inspect_container(id).await.map_err(runtime_failure)?,
             None => {
                 let observed = self.runtime.observe(id).await.map_err(runtime_failure)?;
                 observed.map(|observed| InspectedContainer { observed, runs_hook: false })

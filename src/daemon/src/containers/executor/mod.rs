@@ -308,7 +308,7 @@ impl ExecutorState {
         &self,
         container: ContainerId,
     ) -> Result<Option<RuntimeId>, RuntimeError> {
-        if let Some(docker) = self.runtime.as_docker() {
+        if let Some(docker) = self.runtime.docker_api() {
             return docker.find_container(self.me, container).await;
         }
         let containers = self.runtime.list_containers(self.me).await?;

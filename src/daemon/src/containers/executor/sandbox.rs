@@ -66,7 +66,7 @@ impl ExecutorState {
         request.spec.labels.extend(link.to_label().map(|it| (labels::MESH_LINK.to_owned(), it)));
         if self.may_use_hook(launch).await? {
             AttachHook::add_to(&mut request.spec, launch.container, &link);
-            if let Some(docker) = self.runtime.as_docker()
+            if let Some(docker) = self.runtime.docker_api()
                 && may_share_shim(launch, &request.spec)
             {
                 let name = format!("fizz/{}", launch.service);
@@ -177,7 +177,7 @@ impl ExecutorState {
 
     /// The runtime, if it is Docker itself.
     async fn docker(&self) -> Result<Option<&Docker>, Failure> {
-        let Some(docker) = self.runtime.as_docker() else { return Ok(None) };
+        let Some(docker) = self.runtime.docker_api() else { return Ok(None) };
         let flavour = docker.flavour().await.map_err(runtime_failure)?;
         Ok((flavour == Flavour::Docker).then_some(docker))
     }
