@@ -139,8 +139,9 @@ pub mod daemon {
     }
 
     pub mod volume_pass {
+        pub use fizz_compat::volume_pass::{Sender, receive};
         pub use fizz_daemon::volume_pass::{
-            LargeFiles, Pass, PassError, PassKind, Sender, Stream, receive, receive_with,
+            LargeFiles, Pass, PassError, PassKind, Stream, receive as receive_with,
         };
     }
 }
@@ -194,14 +195,16 @@ pub mod history {
 }
 
 pub mod network {
+    pub use fizz_compat::network::VethPair;
     #[doc(hidden)]
     pub use fizz_network::Routing;
-    pub use fizz_network::{Gateway, Namespace, NetworkError, VethPair};
+    pub use fizz_network::{Gateway, Namespace, NetworkError};
 
     pub mod dns {
+        pub use fizz_compat::network::dns::{Server, ZoneHandle};
         pub use fizz_network::dns::{
-            Config, DnsError, LISTEN_PORT, LoopingResolvers, PORT, Server, Sockets, ZoneHandle,
-            check_server, is_responsive, read_resolvers,
+            Config, DnsError, LISTEN_PORT, LoopingResolvers, PORT, Sockets, check_server,
+            is_responsive, read_resolvers,
         };
     }
 
@@ -239,9 +242,10 @@ pub mod network {
     }
 
     pub mod sockets {
+        pub use fizz_compat::network::sockets::serves_over_ipv6;
         pub use fizz_network::sockets::{
-            Listener, count_incoming, listeners, reset_leftover_connections, serves_over_ipv6,
-            serves_over_ipv6_with, tcp_listeners,
+            Listener, count_incoming, listeners, reset_leftover_connections,
+            serves_over_ipv6 as serves_over_ipv6_with, tcp_listeners,
         };
     }
 
@@ -467,9 +471,9 @@ pub mod storage {
     }
 
     pub mod rsync {
+        pub use fizz_compat::rsync::{Sender, receive};
         pub use fizz_storage::rsync::{
-            Outcome, Programs, Sender, WriteMode, check_installed, receive, receive_with,
-            remote_shell,
+            Outcome, Programs, WriteMode, check_installed, receive as receive_with, remote_shell,
         };
     }
 }

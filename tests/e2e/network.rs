@@ -13,7 +13,8 @@ use std::{
 };
 
 use fizz_network::{
-    Gateway, Namespace, NetworkError, VethPair, firewall::Forwarding, floating, host, udp_flows,
+    Gateway, Namespace, NetworkError, Routing, VethPair, firewall::Forwarding, floating, host,
+    udp_flows,
 };
 use nix::sched::{CloneFlags, setns};
 
@@ -149,7 +150,7 @@ impl GatewayHost {
         let netns = self.netns.open();
         gateway().ensure(&netns).await.unwrap();
         for (net, number) in self.containers.iter().zip([2, 3]) {
-            veth_pair(number).ensure(&netns, &net.open()).await.unwrap();
+            veth_pair(number).ensure(&netns, &net.open(), &Routing::default()).await.unwrap();
         }
     }
 
@@ -236,7 +237,7 @@ async fn adding_and_removing_a_container_loses_no_packets_of_others() {
         ["ip", "netns", "exec", first, "busybox", "ping", "-c", "100", "-i", "0.02", "10.100.4.1"];
     let ping = command(&args).stdout(Stdio::piped()).spawn().unwrap();
     for _ in 0..20 {
-        veth_pair(9).ensure(&netns, &third.open()).await.unwrap();
+        veth_pair(9).ensure(&netns, &third.open(), &Routing::default()).await.unwrap();
         assert!(third.reaches("10.100.4.1"));
         VethPair::remove("fizz-p9", &netns).await.unwrap();
     }
@@ -282,7 +283,7 @@ async fn a_restarted_container_gets_its_link_while_the_kernel_removes_the_earlie
         // Without its name, a namespace lasts only while it is open.
         let next = Netns::new("restarted").open();
         let container = current.insert(next);
-        let ensured = veth_pair(9).ensure(&netns, container).await;
+        let ensured = veth_pair(9).ensure(&netns, container, &Routing::default()).await;
         assert!(ensured.is_ok(), "round {round}: {ensured:?}");
     }
 }

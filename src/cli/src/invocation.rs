@@ -3,7 +3,7 @@
 use fizz_client::{
     Change, Client, Project,
     error::problem_lines,
-    project::{self, Checkout},
+    project::{self, Checkout, MountRules},
 };
 use fizz_model::git::default_folder;
 
@@ -100,7 +100,8 @@ impl Invocation {
     ) -> Result<Project, CliError> {
         let mut project = Project::load(&self.globals.project_options(), services, scale)?;
         if let Some((checkout, folder)) = &self.remote {
-            project.detach_from(&checkout.export, folder)?;
+            // The default rules create no file sets.
+            project.detach(&checkout.export, folder, &MountRules::default())?;
         }
         let warnings = problem_lines(&project.warnings);
         if !warnings.is_empty() {

@@ -26,4 +26,10 @@ pub mod gossip;
 pub mod node;
 #[cfg(target_os = "linux")]
 pub mod stored_texts;
+#[cfg(target_os = "linux")]
+pub mod network;
+#[cfg(target_os = "linux")]
+pub mod rsync;
+#[cfg(target_os = "linux")]
+pub mod volume_pass;
 pub mod wire;

@@ -3,7 +3,7 @@
 use std::{error::Error, net::IpAddr, sync::Mutex, time::Duration};
 
 use bytes::Bytes;
-use fizz_io::{connect::send_to_url, lock, tls};
+use fizz_io::{connect::send_to_url, lock, proxies::Proxies, tls};
 use fizz_model::with_causes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
@@ -118,7 +118,7 @@ impl Api {
         } else {
             None
         };
-        let (parts, body) = send_to_url(request, tls).await?.into_parts();
+        let (parts, body) = send_to_url(request, tls, &Proxies::from_env()).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         Ok(Response::from_parts(parts, String::from_utf8_lossy(&body).into_owned()))
     }

@@ -47,20 +47,8 @@ pub async fn connect(uri: &Uri) -> Result<TcpStream, AnyError> {
     Ok(connector().oneshot(uri.clone()).await?.into_inner())
 }
 
-/// Sends a request to the server in its URL, on a new connection, with the proxies of this process. `tls` is for an
-/// `https://` URL.
+/// Sends a request to the server in its URL, on a new connection. `tls` is for an `https://` URL.
 pub async fn send_to_url<B>(
-    request: Request<B>,
-    tls: Option<&TlsConnector>,
-) -> Result<Response<ResponseBody>, AnyError>
-where
-    B: Body<Data = Bytes, Error: Into<AnyError>> + Send + 'static,
-{
-    send_with_proxies(request, tls, &Proxies::from_env()).await
-}
-
-/// Like [`send_to_url`], with these proxies.
-pub async fn send_with_proxies<B>(
     mut request: Request<B>,
     tls: Option<&TlsConnector>,
     proxies: &Proxies,
@@ -155,7 +143,7 @@ mod tests {
             String::from_utf8(head).unwrap()
         };
         let request = Request::get(url.replace("SERVER", &address)).body(String::new()).unwrap();
-        let (head, result) = tokio::join!(serve, send_with_proxies(request, None, &proxies));
+        let (head, result) = tokio::join!(serve, send_to_url(request, None, &proxies));
         let result = result.map(|response| response.status()).map_err(|error| {
             format!("{error}: {}", error.source().unwrap()).replace(&address, "SERVER")
         });

@@ -123,15 +123,8 @@ fn count_in_table(table: &str) -> usize {
 
 /// Whether all TCP ports that accept connections over IPv4 in a namespace also accept them over IPv6, and likewise these UDP
 /// ports. `None` if nothing listens. Sockets at loopback addresses are ignored.
+/// It is much faster if the caller passes the [`tcp_listeners`].
 pub fn serves_over_ipv6(
-    namespace: &Namespace,
-    udp_ports: &BTreeSet<u16>,
-) -> Result<Option<bool>, NetworkError> {
-    serves_over_ipv6_with(namespace, None, udp_ports)
-}
-
-/// The same, but much faster if the caller has the [`tcp_listeners`].
-pub fn serves_over_ipv6_with(
     namespace: &Namespace,
     tcp_listeners: Option<Vec<SocketAddr>>,
     udp_ports: &BTreeSet<u16>,

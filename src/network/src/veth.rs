@@ -49,16 +49,6 @@ impl VethPair {
         &self,
         host: &Namespace,
         container: &Namespace,
-    ) -> Result<(), NetworkError> {
-        self.ensure_with(host, container, &Routing::default()).await
-    }
-
-    /// The same with more than a default route.
-    #[doc(hidden)]
-    pub async fn ensure_with(
-        &self,
-        host: &Namespace,
-        container: &Namespace,
         routing: &Routing,
     ) -> Result<(), NetworkError> {
         let operation = format!("connect a container through {}", self.name);
@@ -111,7 +101,6 @@ impl VethPair {
 
     /// Takes over the link of a running container, and returns whether it is complete. If so, its addresses and routes stay
     /// as they are, since a VPN in the container may have changed them.
-    #[doc(hidden)]
     pub async fn adopt(
         &self,
         host: &Namespace,
@@ -132,18 +121,13 @@ impl VethPair {
         });
         let is_complete = is_complete.await?;
         if is_complete {
-            self.ensure_host_end(host).await?;
+            Self::ensure_host_ends(std::slice::from_ref(self), host).await?;
         }
         Ok(is_complete)
     }
 
-    /// Updates the node's end, if the link exists. This restores a removed route to the container.
-    pub async fn ensure_host_end(&self, host: &Namespace) -> Result<(), NetworkError> {
-        Self::ensure_host_ends(std::slice::from_ref(self), host).await
-    }
-
-    /// The same for many links. The node's routes are read only once, as there are several for each link.
-    #[doc(hidden)]
+    /// Updates the node's ends of those links that exist. This restores removed routes to the containers. The node's routes
+    /// are read only once, as there are several for each link.
     pub async fn ensure_host_ends(pairs: &[Self], host: &Namespace) -> Result<(), NetworkError> {
         let routes = routes_of(host, "read the routes to containers").await?;
         for pair in pairs {

@@ -28,7 +28,8 @@ use tokio::{
 
 use super::{copies::DATA, digest::LOCAL_ATTRIBUTES};
 
-const RSYNC: &str = "rsync";
+/// The name of the machine's rsync.
+pub const RSYNC: &str = "rsync";
 
 /// The first argument of this binary as rsync's remote shell, and the variable with the path of the daemon's socket.
 const SHELL_ARGUMENT: &str = "--rsync-shell";
@@ -164,14 +165,8 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Starts the machine's rsync for a directory or a file. Its socket is created below `run_dir`.
-    pub async fn start(source: &Path, is_directory: bool, run_dir: &Path) -> Result<Self, String> {
-        let programs = Programs::installed(run_dir);
-        Self::start_with(&programs, source, is_directory, WriteMode::Sparse).await
-    }
-
-    /// Like [`Self::start`], with a choice of the programs and of how the receiver writes.
-    pub async fn start_with(
+    /// Starts rsync for a directory or a file. `mode` says how the receiver writes.
+    pub async fn start(
         programs: &Programs,
         source: &Path,
         is_directory: bool,
@@ -219,15 +214,6 @@ impl Sender {
 
 /// Receives files into the entry `data` of a directory. The outer error is one of the stream, the inner of rsync.
 pub async fn receive(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin + Send),
-    options: &[String],
-    directory: &Path,
-) -> io::Result<Result<Outcome, String>> {
-    receive_with(Path::new(RSYNC), stream, options, directory).await
-}
-
-/// Like [`receive`], with the rsync at this path.
-pub async fn receive_with(
     rsync: &Path,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin + Send),
     options: &[String],

@@ -131,10 +131,10 @@ impl Link {
             let (near, far) = tokio::io::duplex(1 << 20);
             let volume = self.stores[1].lock(target).await;
             // Each side closes its end when it is done.
-            let send = async { sender.send_with(&mut { near }, self.large_files).await };
+            let send = async { sender.send(&mut { near }, self.large_files).await };
             let receive = async {
                 let programs = &self.programs[1];
-                volume_pass::receive_with(
+                volume_pass::receive(
                     &mut { far },
                     programs,
                     &volume,

@@ -51,9 +51,9 @@ async fn a_new_zone_is_used_at_once() {
     let testbed = DnsTestbed::new().await;
     let server = testbed.start_server(&zone_inputs(1));
     assert_eq!(query(&testbed.web, GATEWAY, &["cache"]), "10.100.5.1");
-    server.zones.set(Arc::new(Zone::new(&zone_inputs(2))));
+    server.zones.set(|| (), || Arc::new(Zone::new(&zone_inputs(2))));
     assert_eq!(query(&testbed.web, GATEWAY, &["cache"]), "10.100.5.1, 10.100.5.2");
-    server.zones.set(Arc::new(Zone::new(&zone_inputs(0))));
+    server.zones.set(|| (), || Arc::new(Zone::new(&zone_inputs(0))));
     assert_eq!(query(&testbed.web, GATEWAY, &["cache.shop.fizz.internal"]), "NXDOMAIN");
 }
 
@@ -69,7 +69,7 @@ async fn a_zone_is_built_only_for_a_server_that_has_queries() {
             Arc::new(Zone::new(&zone_inputs(replicas)))
         };
         let prepare = build.clone();
-        server.zones.set_lazily(|| drop(prepare()), build);
+        server.zones.set(|| drop(prepare()), build);
     };
     (1..=2).for_each(set);
     assert_eq!(query(&testbed.web, GATEWAY, &["cache"]), "10.100.5.1, 10.100.5.2");
@@ -207,7 +207,7 @@ async fn a_service_without_replicas_is_not_looked_up_in_a_search_domain() {
     assert!(resolve("cache").contains("10.100.5.1"));
     let mut without_cache = zone_inputs(1);
     without_cache.replicas.last_mut().unwrap().healthy = false;
-    server.zones.set(Arc::new(Zone::new(&without_cache)));
+    server.zones.set(|| (), move || Arc::new(Zone::new(&without_cache)));
     for name in ["cache", "cache.shop", "cache.shop.fizz.internal", "db.blog"] {
         assert_eq!(resolve(name), [].into(), "{name}");
     }

@@ -14,7 +14,10 @@ use fizz_cluster::topology::zone::{
     AddressOrder, Addresses, NetworkName, Replica, Zone, ZoneInputs,
 };
 use fizz_model::{NodeId, ServiceKey, Slot};
-use fizz_network::dns::{Config, Server, Sockets, ZoneHandle};
+use fizz_network::{
+    Routing,
+    dns::{Config, Server, Sockets, ZoneHandle},
+};
 use nix::sched::{CloneFlags, setns};
 use tokio::{runtime::Handle, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -50,8 +53,8 @@ impl DnsTestbed {
         let [host, web, db, outside] = ["host", "web", "db", "outside"].map(Netns::new);
         let netns = host.open();
         gateway().ensure(&netns).await.unwrap();
-        veth_pair(2).ensure(&netns, &web.open()).await.unwrap();
-        veth_pair(3).ensure(&netns, &db.open()).await.unwrap();
+        veth_pair(2).ensure(&netns, &web.open(), &Routing::default()).await.unwrap();
+        veth_pair(3).ensure(&netns, &db.open(), &Routing::default()).await.unwrap();
         for net in [&host, &outside] {
             net.run(&["ip", "link", "set", "lo", "up"]);
         }

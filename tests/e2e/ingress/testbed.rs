@@ -15,7 +15,7 @@ use aya::maps::{HashMap, Map, MapData};
 use fizz_cluster::topology::{Backend, Isolation, Pool, PublishedPort};
 use fizz_model::{ContainerId, spec::Protocol};
 use fizz_network::{
-    Gateway, VethPair,
+    Gateway, Routing, VethPair,
     firewall::{self, Rules},
     host,
     ingress::{AttachPoint, DesiredIngress, FailedBackend, Ingress, Role},
@@ -164,7 +164,10 @@ impl IngressTestbed {
             let addresses = mesh(*id, &ids).gateways;
             let gateway = Gateway { name: "fizz0".to_owned(), addresses, mtu: MESH_MTU };
             gateway.ensure(&mesh_testbed.hosts[id].net.open()).await.unwrap();
-            veth_pair(*id).ensure(&mesh_testbed.hosts[id].net.open(), &net.open()).await.unwrap();
+            veth_pair(*id)
+                .ensure(&mesh_testbed.hosts[id].net.open(), &net.open(), &Routing::default())
+                .await
+                .unwrap();
             start_server(*id, &net, CONTAINER_PORT);
             containers.insert(*id, net);
         }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fizz_io::{connect::send_to_url, lock, tls};
+use fizz_io::{connect::send_to_url, lock, proxies::Proxies, tls};
 use fizz_model::with_causes;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
@@ -66,7 +66,8 @@ impl HttpClient {
         if request.uri().scheme() != Some(&Scheme::HTTPS) {
             return Err("the ACME URL must start with `https://`".into());
         }
-        let (parts, body) = send_to_url(request, Some(&self.tls)).await?.into_parts();
+        let response = send_to_url(request, Some(&self.tls), &Proxies::from_env()).await?;
+        let (parts, body) = response.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         let retry_after = parts.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
         *lock(&self.retry_after) = retry_after.map(str::to_owned);

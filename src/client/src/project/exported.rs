@@ -41,14 +41,7 @@ impl Project {
     /// Sends the mounted files that Git tracks with the deployment. Other relative paths are data, and become relative to
     /// `folder` on the nodes.
     #[doc(hidden)]
-    pub fn detach_from(&mut self, export: &Export, folder: &Path) -> Result<(), Error> {
-        // The default rules create no file sets.
-        self.detach_with_rules(export, folder, &MountRules::default()).map(drop)
-    }
-
-    /// Like [`Self::detach_from`], for a source.
-    #[doc(hidden)]
-    pub fn detach_with_rules(
+    pub fn detach(
         &mut self,
         export: &Export,
         folder: &Path,
@@ -228,7 +221,9 @@ mod tests {
         }
         let request = LoadRequest { working_dir: export.root.clone(), ..LoadRequest::default() };
         let mut project = Project::load_from(request, &LocalFiles::default(), &[], false).unwrap();
-        project.detach_from(&export, Path::new("/srv/fizz/shop")).map_err(|it| it.to_string())?;
+        project
+            .detach(&export, Path::new("/srv/fizz/shop"), &MountRules::default())
+            .map_err(|it| it.to_string())?;
         Ok(project.warnings.to_string())
     }
 
@@ -282,7 +277,7 @@ mod tests {
         let request =
             LoadRequest { working_dir: export.root.join("deploy"), ..LoadRequest::default() };
         let mut project = Project::load_from(request, &LocalFiles::default(), &[], false).unwrap();
-        project.detach_from(&export, Path::new("/srv/x/deploy")).unwrap();
+        project.detach(&export, Path::new("/srv/x/deploy"), &MountRules::default()).unwrap();
 
         let web = &project.model["services"]["web"];
         let sources: Vec<&Value> =

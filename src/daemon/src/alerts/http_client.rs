@@ -3,7 +3,7 @@
 use std::{error::Error, time::Duration};
 
 use bytes::Bytes;
-use fizz_io::{connect::send_to_url, tls};
+use fizz_io::{connect::send_to_url, proxies::Proxies, tls};
 use fizz_model::with_causes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Request, Response};
@@ -37,8 +37,8 @@ async fn exchange(
     } else {
         None
     };
-    let response =
-        send_to_url(request.map(|body| Full::new(Bytes::from(body))), tls.as_ref()).await?;
+    let request = request.map(|body| Full::new(Bytes::from(body)));
+    let response = send_to_url(request, tls.as_ref(), &Proxies::from_env()).await?;
     let (parts, body) = response.into_parts();
     if parts.status.is_success() && !reads_successes {
         return Ok(Response::from_parts(parts, vec![]));

@@ -169,7 +169,7 @@ fn load(job: &Job, files: &DecryptingFiles) -> Result<Loaded, Error> {
     sealed.move_to_secrets(&mut project.model, &mut project.secrets);
     let mut warnings = sealed.warnings(&project.model);
     let rules = MountRules { stored_files: checkout.stored_files, ..job.mounts.clone() };
-    let mounted = project.detach_with_rules(&export, Path::new(&job.folder), &rules)?;
+    let mounted = project.detach(&export, Path::new(&job.folder), &rules)?;
     if job.is_trusted {
         own_names::rename_taken(&mut project, &job.taken_images);
     } else if job.rights.build {

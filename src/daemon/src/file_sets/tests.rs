@@ -77,7 +77,7 @@ impl Node {
         let request = LoadRequest { working_dir: export.root.clone(), ..LoadRequest::default() };
         let mut project = Project::load_from(request, &LocalFiles::default(), &[], false).unwrap();
         let mounted = project
-            .detach_with_rules(&export, &self.path("shop"), &self.rules)
+            .detach(&export, &self.path("shop"), &self.rules)
             .map_err(|it| it.to_string())?;
         for set in &mounted.sets {
             store_set(&self.store, Path::new("/"), set).unwrap();

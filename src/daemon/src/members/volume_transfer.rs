@@ -143,7 +143,7 @@ impl Peers {
             pass: &pass,
             sent_bytes,
         };
-        let sent = sender.send_with(&mut stream, large_files).await;
+        let sent = sender.send(&mut stream, large_files).await;
         match sent.map_err(|error| self.describe_error(to, error))? {
             Outcome::Partial(why) => {
                 Ok(Outcome::Partial(self.describe_error(to, PassError::Local(why))))
@@ -349,7 +349,7 @@ impl Peers {
         };
         let programs = self.rsync_programs();
         tokio::select! {
-            result = volume_pass::receive_with(stream, &programs, &volume, pass, large_files) => result,
+            result = volume_pass::receive(stream, &programs, &volume, pass, large_files) => result,
             () = self.until(|| !self.expects(volume.name(), sender)) => Ok(()),
         }
     }

@@ -127,7 +127,7 @@ impl Attachments {
         let has_ipv6 = self.wait_until_configured(address).await?;
         let namespace = Namespace::open(namespace_path).map_err(|error| error.to_string())?;
         let veth_pair = self.veth_pair(container, address, has_ipv6, link.name());
-        let ensured = veth_pair.ensure_with(&self.host, &namespace, &self.routing(link)).await;
+        let ensured = veth_pair.ensure(&self.host, &namespace, &self.routing(link)).await;
         ensured.map_err(|error| error.to_string())?;
         self.record(container, address, namespace_path, &namespace, link.name())
     }

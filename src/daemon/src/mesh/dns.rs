@@ -84,9 +84,7 @@ impl DnsService {
         if let Some(server) = self.server.as_ref().filter(|server| server.addresses == addresses) {
             let cache = Arc::clone(&server.zone_cache);
             lock(&cache).set_inputs(Arc::clone(inputs));
-            server
-                .zone
-                .set_lazily(|| lock(&server.zone_cache).prepare(), move || lock(&cache).zone());
+            server.zone.set(|| lock(&server.zone_cache).prepare(), move || lock(&cache).zone());
             return Ok(());
         }
         if let Some(previous) = self.server.take() {

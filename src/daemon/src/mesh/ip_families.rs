@@ -152,7 +152,7 @@ async fn serves_over_ipv6(
     // A kernel may lack the module for this request.
     let tcp = sockets::tcp_listeners(&namespace).await.ok();
     // An error means that the task has panicked, which is logged.
-    tasks::blocking(move || sockets::serves_over_ipv6_with(&namespace, tcp, &udp_ports))
+    tasks::blocking(move || sockets::serves_over_ipv6(&namespace, tcp, &udp_ports))
         .await
         .unwrap_or(Ok(None))
 }

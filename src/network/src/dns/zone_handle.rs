@@ -30,41 +30,13 @@ impl ZoneHandle {
         Self(Arc::new(RwLock::new(Version::new(Box::new(|| zone)))))
     }
 
-    /// Replaces the zone.
-    pub fn set(&self, zone: Arc<Zone>) {
-        self.replace(Box::new(|| zone));
-    }
-
     /// Replaces the zone by one that `build` returns when a query needs it, which on an idle server may be never. If the
     /// previous zone had queries, `prepare` is called first, so that those of a busy server don't wait.
-    #[doc(hidden)]
-    pub fn set_lazily(
-        &self,
-        prepare: impl FnOnce(),
-        build: impl FnOnce() -> Arc<Zone> + Send + 'static,
-    ) {
+    pub fn set(&self, prepare: impl FnOnce(), build: impl FnOnce() -> Arc<Zone> + Send + 'static) {
         if self.current().was_queried.load(Ordering::Relaxed) {
             prepare();
         }
-        self.replace(Box::new(build));
-    }
-
-    /// Like [`Self::set_lazily`], but `build_now` builds the whole zone of a busy server.
-    #[doc(hidden)]
-    pub fn set_with(
-        &self,
-        build_now: impl FnOnce() -> Arc<Zone>,
-        build_later: impl FnOnce() -> Arc<Zone> + Send + 'static,
-    ) {
-        if self.current().was_queried.load(Ordering::Relaxed) {
-            self.set(build_now());
-        } else {
-            self.replace(Box::new(build_later));
-        }
-    }
-
-    fn replace(&self, build: Build) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Version::new(build);
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Version::new(Box::new(build));
     }
 
     /// The zone for a query.

@@ -4,7 +4,7 @@
 use std::{error::Error, io, path::Path, time::Duration};
 
 use bytes::Bytes;
-use fizz_io::{connect::send_with_proxies, http_client::ResponseBody, proxies::Proxies, tls};
+use fizz_io::{connect::send_to_url, http_client::ResponseBody, proxies::Proxies, tls};
 use fizz_model::with_causes;
 use futures_util::{
     StreamExt,
@@ -148,7 +148,7 @@ impl HttpClient {
         *http1_request.uri_mut() = request.uri.clone();
         *http1_request.headers_mut() = request.headers.clone();
         http1_request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("fizz"));
-        let response = send_with_proxies(http1_request, tls, &self.proxies).await;
+        let response = send_to_url(http1_request, tls, &self.proxies).await;
         let (parts, body) = response.map_err(|error| SendError::from_error(&*error))?.into_parts();
         Ok(HttpResponse { status: parts.status, headers: parts.headers, body })
     }

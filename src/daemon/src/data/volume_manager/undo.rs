@@ -97,9 +97,9 @@ impl VolumeManager {
         };
         // Each side closes its end when it is done. The sender also learns why the receiver has failed.
         let received = pass.clone();
-        let send = async move { sender.send_with(&mut near, LargeFiles::Patch).await };
+        let send = async move { sender.send(&mut near, LargeFiles::Patch).await };
         let receive = async move {
-            volume_pass::receive_with(&mut far, programs, &copy, received, LargeFiles::Patch).await
+            volume_pass::receive(&mut far, programs, &copy, received, LargeFiles::Patch).await
         };
         let (sent, _) = tokio::join!(send, receive);
         sent.map_err(|error| self.peers.describe_error(outgoing.to, error))

@@ -76,12 +76,7 @@ pub struct Sender<'a> {
 
 impl Sender<'_> {
     /// Sends the pass. A last pass succeeds only if the copy is verified, complete and on the receiver's disk.
-    pub async fn send(&self, stream: &mut impl Stream) -> Result<Outcome, PassError> {
-        self.send_with(stream, LargeFiles::Rsync).await
-    }
-
-    /// Like [`Self::send`], with a choice of how large files are updated.
-    pub async fn send_with(
+    pub async fn send(
         &self,
         stream: &mut impl Stream,
         large_files: LargeFiles,
@@ -160,7 +155,7 @@ impl Sender<'_> {
         let mode: WriteMode = frames::receive(stream).await?;
         let root = self.tree.root();
         let is_directory = self.pass.facts.is_directory;
-        let sender = rsync::Sender::start_with(self.programs, root, is_directory, mode).await;
+        let sender = rsync::Sender::start(self.programs, root, is_directory, mode).await;
         let sender = sender.map_err(PassError::Local)?;
         frames::send(stream, &sender.receiver_options).await?;
         let sent = sender.run(stream, self.sent_bytes).await;
@@ -193,16 +188,6 @@ fn expire_digests(tree: &Tree, kind: PassKind) {
 
 /// Receives a pass into the partial copy of a volume, and tells the sender of a failure.
 pub async fn receive(
-    stream: &mut impl Stream,
-    programs: &Programs,
-    volume: &LockedVolume<'_>,
-    pass: Pass,
-) -> Result<(), PassError> {
-    receive_with(stream, programs, volume, pass, LargeFiles::Rsync).await
-}
-
-/// Like [`receive`], with a choice of how large files are updated.
-pub async fn receive_with(
     stream: &mut impl Stream,
     programs: &Programs,
     volume: &LockedVolume<'_>,
@@ -288,8 +273,7 @@ impl Receiver<'_> {
         }
         frames::send(stream, &mode).await?;
         let options: Vec<String> = frames::receive(stream).await?;
-        let received =
-            rsync::receive_with(&self.programs.rsync, stream, &options, self.directory).await;
+        let received = rsync::receive(&self.programs.rsync, stream, &options, self.directory).await;
         match received.map_err(|error| PassError::Stream(error.to_string()))? {
             Err(why) => Err(PassError::Local(why)),
             Ok(Outcome::Partial(why)) if self.kind == PassKind::Last => Err(PassError::Local(why)),
