@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use fizz_cluster::state::{DesiredState, SealedSecret, SecretPath, ServiceRecord, Stage, Template};
+use fizz_cluster::state::{DesiredState, ServiceRecord, Stage, Template};
 use fizz_model::{
     ImageId, ServiceKey, ServiceName, TemplateHash,
     spec::{ProjectSpec, ServiceSpec},
@@ -34,6 +34,7 @@ use super::{
     ports::conflicts,
     replace_reasons::explain_replacements,
     replica_requests::start_stopped_replicas,
+    template_hash::template_hash,
 };
 use crate::{
     DataChange, DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, PlannedService,
@@ -447,9 +448,8 @@ fn base_hash(
         dependents.filter_map(|service| Some((*service, model.definitions.get(&service.name)?)));
     let mut dependent_hashes = vec![];
     for (service, definition) in dependents {
-        dependent_hashes.push(
-            template_hash_with(store, project, service, definition, request, &[]).to_string(),
-        );
+        dependent_hashes
+            .push(template_hash(store, project, service, definition, request, &[]).to_string());
         // A job must also run again for a new build of a service, and an init container for any new image.
         if service.has_build || spec.init_container_of().is_some() {
             let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
@@ -457,39 +457,7 @@ fn base_hash(
                 .extend(pinned_image(store, &key, service, request).map(|image| image.to_string()));
         }
     }
-    template_hash_with(store, project, spec, definition, request, &dependent_hashes)
-}
-
-/// The template hash of a service, from its own definition and the hashes of its dependents.
-fn template_hash_with(
-    store: &Store,
-    project: &ProjectSpec,
-    spec: &ServiceSpec,
-    definition: &Definition,
-    request: &DeployRequest,
-    dependent_hashes: &[String],
-) -> TemplateHash {
-    let configs = spec.container.configs.iter();
-    let configs =
-        configs.filter_map(|mount| project.configs.get(&mount.source)?.content.as_deref());
-    let secrets = spec.container.secrets.iter().filter_map(|mount| {
-        let pinned = project.secrets.get(&mount.source).and_then(|secret| secret.version);
-        let version = pinned.or_else(|| {
-            let path = SecretPath::Project(project.name.clone(), mount.source.clone());
-            let sealed = request.secrets.get(&mount.source);
-            let sealed = sealed.or_else(|| store.state.secrets().get(&path).map(AsRef::as_ref));
-            sealed.map(SealedSecret::version)
-        });
-        version.map(|version| version.0.to_be_bytes())
-    });
-    let secrets: Vec<[u8; 16]> = secrets.collect();
-    let secrets = secrets.iter().map(<[u8; 16]>::as_slice);
-    let dependents = dependent_hashes.iter().map(|hash| hash.as_bytes());
-    let mut contents = configs.chain(secrets).chain(dependents).peekable();
-    if contents.peek().is_none() {
-        return definition.template_hash;
-    }
-    definition.hasher.template_hash(contents)
+    template_hash(store, project, spec, definition, request, &dependent_hashes)
 }
 
 /// The desired state of a service after a request.

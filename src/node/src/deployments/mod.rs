@@ -23,3 +23,4 @@ pub(super) mod ports;
 mod replace_reasons;
 pub(super) mod rollout;
 pub(super) mod replica_requests;
+mod template_hash;
