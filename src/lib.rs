@@ -474,6 +474,7 @@ pub mod compose {
 
 /// The basic types of Fizz.
 pub mod model {
+    pub use fizz_compat::model::LocalResource;
     #[doc(hidden)]
     pub use fizz_model::ProjectRights;
     pub use fizz_model::{
@@ -481,12 +482,12 @@ pub mod model {
         CertificateKind, ChannelName, ClusterId, ClusterImage, ContainerEvent, ContainerId,
         ContainerName, ContainerState, ContentHash, CredentialKind, CredentialTextError, Device,
         GrantName, GroupName, HostName, ImageId, InvalidDigest, InvalidLoginCode, InvalidName,
-        InvalidTransition, LinkId, LocalResource, LoginCode, Millis, MonotonicTime, NVIDIA_GPU,
-        NeighbourName, NodeEvent, NodeId, NodeName, NodeState, Now, ObservedContainer,
-        ObservedPort, ProjectName, ProjectPattern, ProjectSelector, PublicKey, Random, RuntimeId,
-        RuntimeState, Schedule, ScheduledTime, SecretName, SecretScope, SecretVersion,
-        SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash, TimeZone, TokenId, WallTime,
-        check_label, copied_data_name, copies_name, earlier_copy_of, is_path, mix, with_causes,
+        InvalidTransition, LinkId, LoginCode, Millis, MonotonicTime, NVIDIA_GPU, NeighbourName,
+        NodeEvent, NodeId, NodeName, NodeState, Now, ObservedContainer, ObservedPort, ProjectName,
+        ProjectPattern, ProjectSelector, PublicKey, Random, RuntimeId, RuntimeState, Schedule,
+        ScheduledTime, SecretName, SecretScope, SecretVersion, SecretsLockId, ServiceKey,
+        ServiceName, Slot, TemplateHash, TimeZone, TokenId, WallTime, check_label,
+        copied_data_name, copies_name, earlier_copy_of, is_path, mix, with_causes,
     };
 
     /// The text format of credentials that users copy.

@@ -263,30 +263,32 @@ pub mod network {
 
 pub mod node {
     pub use fizz_compat::data_findings::DataReport;
-    pub use fizz_compat::node::{Effect, Event, Node, RecordRequest, Request, Response};
+    pub use fizz_compat::node::{
+        Effect, Event, Node, NodeInventory, RecordRequest, Request, Response,
+    };
     pub use fizz_compat::stored_texts::{NO_RUNTIME, OUT_OF_MEMORY, ROLLOUT_ABORTED};
     pub use fizz_node::BaseView as NodeView;
     pub use fizz_node::{
-        Activity, AdmitNodeRequest, AnonymousMounts, ApiEvent, BackupSource, CERTIFICATES,
-        CLUSTER_IMAGES, CertificateRequest, CertificateSource, ChannelAction, ChannelRequest,
-        CheckResult, ClusterConfig, ClusterView, ConfiguredBackup, DataChange, DataEffect,
-        DataLocation, DataSurvey, DeployRequest, DeploymentPlan, DownRequest, EXTERNAL_SECRETS,
-        EventSubject, Failure, FederationRequest, FederationSnapshot, Fetch, FieldError,
-        GatewayStatus, GroupStatus, GroupWait, HTTP_ROUTES, HealthCheckResult, HttpsHost,
-        IngressHealth, Issuer, KeptSnapshot, KeyRotation, LastContact, Launch, LinkState,
+        Activity, AdmitNodeRequest, AnonymousMounts, ApiEvent, BackupSource, BaseLaunch as Launch,
+        CERTIFICATES, CLUSTER_IMAGES, CertificateRequest, CertificateSource, ChannelAction,
+        ChannelRequest, CheckResult, ClusterConfig, ClusterView, ConfiguredBackup, DataChange,
+        DataEffect, DataLocation, DataSurvey, DeployRequest, DeploymentPlan, DownRequest,
+        EXTERNAL_SECRETS, EventSubject, Failure, FederationRequest, FederationSnapshot, Fetch,
+        FieldError, GatewayStatus, GroupStatus, GroupWait, HTTP_ROUTES, HealthCheckResult,
+        HttpsHost, IngressHealth, Issuer, KeptSnapshot, KeyRotation, LastContact, LinkState,
         LockRequest, MemberStatus, MeshConfig, MigrateToOverlayRequest, NOTIFICATIONS,
-        NodeBoundService, NodeInventory, Now, ORDER_TIME_MAX, Observation, OrderError,
-        ParsedCompose, PlacementExplanation, Placements, PlannedAction, PlannedService,
-        ROUTE_FILTERS, Refusal, RemovedImages, ReplaceReason, RequestId, RollbackRequest,
-        RolledBack, RolloutVerb, RotateSecretRequest, RunRequest, RuntimeStatus, ServiceVerb,
-        SetSecretsKey, SharedFate, Traffic, Underlay, UpgradeBlocker, UpgradeReadiness,
-        UpgradeRequest, UpgradeStart, UpgradeStep, UpgradeVerb, VolumeAction, VolumeRequest,
-        VolumeTask, check_new_neighbour, copied_data_name, copies_name, deployments_for_rotation,
-        describe_data, describe_loss, describe_outdated_copy, explain_loss, external_secrets,
-        images_to_replicate, is_cluster_key_replicated, last_version_with_data, leftover_data_name,
-        pin_secret_versions, planned_upgrade, retained_images, retained_templates, rollback_target,
-        route_conflicts, secret_of_container, services_using_secret, snapshots_of_version,
-        standby_copy_warning, ways_out_of_loss,
+        NodeBoundService, Now, ORDER_TIME_MAX, Observation, OrderError, ParsedCompose,
+        PlacementExplanation, Placements, PlannedAction, PlannedService, ROUTE_FILTERS, Refusal,
+        RemovedImages, ReplaceReason, RequestId, RollbackRequest, RolledBack, RolloutVerb,
+        RotateSecretRequest, RunRequest, RuntimeStatus, ServiceVerb, SetSecretsKey, SharedFate,
+        Traffic, Underlay, UpgradeBlocker, UpgradeReadiness, UpgradeRequest, UpgradeStart,
+        UpgradeStep, UpgradeVerb, VolumeAction, VolumeRequest, VolumeTask, check_new_neighbour,
+        copied_data_name, copies_name, deployments_for_rotation, describe_data, describe_loss,
+        describe_outdated_copy, explain_loss, external_secrets, images_to_replicate,
+        is_cluster_key_replicated, last_version_with_data, leftover_data_name, pin_secret_versions,
+        planned_upgrade, retained_images, retained_templates, rollback_target, route_conflicts,
+        secret_of_container, services_using_secret, snapshots_of_version, standby_copy_warning,
+        ways_out_of_loss,
     };
     #[doc(hidden)]
     pub use fizz_node::{GroupVolume, RuntimeRequest, Spreading};
@@ -325,11 +327,12 @@ pub mod proxy {
 }
 
 pub mod reconcile {
+    pub use fizz_compat::reconcile::{Project, ServiceView, plan};
     pub use fizz_reconcile::{
-        Assignment, ContainerView, JobRuns, Plan, Project, RolloutOutcome, ServiceView,
-        SharedNamespaces, SingletonGate, StartReason, Step, TemplateVersion, Unplaced,
-        begin_rollout, dependencies_of, is_finished, job_runs, joins_external_namespace, plan,
-        roll_back, runs_or_will_run, services_needed_to_plan, shared_namespace_services,
+        Assignment, ContainerView, JobRuns, Plan, RolloutOutcome, SharedNamespaces, SingletonGate,
+        StartReason, Step, TemplateVersion, Unplaced, begin_rollout, dependencies_of, is_finished,
+        job_runs, joins_external_namespace, roll_back, runs_or_will_run, services_needed_to_plan,
+        shared_namespace_services,
     };
 }
 
@@ -385,12 +388,13 @@ pub mod runtime {
 }
 
 pub mod scheduler {
+    pub use fizz_compat::scheduler::NodeDevices;
     #[doc(hidden)]
     pub use fizz_scheduler::BoundData;
     pub use fizz_scheduler::{
         Assignment, Count, Crowding, DeviceClaim, DeviceHolder, DeviceHolderRelation,
-        ExistingContainer, HostPort, MountedData, Move, NodeDevices, NodeExplanation, NodeInfo,
-        NodeTable, PlacedContainer, Placement, PlacementGroup, PlacementReason, PlacementRequest,
+        ExistingContainer, HostPort, MountedData, Move, NodeExplanation, NodeInfo, NodeTable,
+        PlacedContainer, Placement, PlacementGroup, PlacementReason, PlacementRequest,
         PlacementRules, Rejection, ReplicaBindings, ResourceClaim, RuntimeAvailability,
         STOPPED_KEEP_PRIORITY_MAX, Schedulability, ServiceRelations, Shortage, TakenPortOrName,
         Turn, UnplacedSlot, Usage, addresses_overlap, coordinator, data_mounts, data_paths,

@@ -9,7 +9,7 @@ use fizz_compose::{
     schema,
     support::{self, Confinement, Key, Support, ValueFilter},
 };
-use fizz_model::spec::ProjectSpec;
+use fizz_model::spec::ExtendedProject;
 use serde_json::{Value, json};
 
 use super::{page::assert_generated, samples};
@@ -105,9 +105,9 @@ fn is_decided_by_parent(path: &str) -> bool {
     })
 }
 
-/// Keys without an effect on the spec: the loader resolves them, the image builder or the daemon reads them from the
+/// Keys without an effect on the spec or its extension: the loader resolves them, the image builder reads them from the
 /// model, or Fizz does nothing for them.
-const NOT_IN_SPEC: [&str; 8] = [
+const NOT_IN_SPEC: [&str; 7] = [
     "services.*.build.",
     "services.*.deploy.endpoint_mode",
     "services.*.env_file",
@@ -115,7 +115,6 @@ const NOT_IN_SPEC: [&str; 8] = [
     "services.*.label_file",
     "services.*.profiles",
     "services.*.volumes[].consistency",
-    "services.*.x-fizz.monitor",
 ];
 
 #[test]
@@ -136,7 +135,8 @@ fn every_honoured_key_of_a_service_changes_its_spec() {
         };
         let (with, without) = samples::services(rest, value);
         let (with, without) = (project(with), project(without));
-        assert!(with.services != without.services, "{path} has no effect");
+        let has_effect = with.services != without.services || with.extension != without.extension;
+        assert!(has_effect, "{path} has no effect");
     }
     assert!(without_sample.is_empty(), "no sample for {without_sample:#?}");
 }
@@ -147,7 +147,7 @@ fn has_child_keys(path: &str) -> bool {
     path != "services.*.build" && support::keys().into_keys().any(is_child)
 }
 
-fn project(service: Value) -> ProjectSpec {
+fn project(service: Value) -> ExtendedProject {
     let root = json!({
         "name": "p",
         "services": {"web": service, "db": {"image": "db", "deploy": {"mode": "replicated-job"}}},
@@ -158,6 +158,7 @@ fn project(service: Value) -> ProjectSpec {
     });
     let root = init::with_jobs(&root).unwrap_or(root);
     let mut problems = Problems::default();
-    let project = decode::project(&to_tree(&root), &mut problems);
+    let project =
+        decode::extended_project(&to_tree(&root), &mut problems, decode::DecodeMode::Complete);
     project.unwrap_or_else(|| panic!("{root}: {problems}"))
 }

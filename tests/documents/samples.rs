@@ -26,6 +26,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("x-fizz", "cron") => json!({"schedule": "@daily"}),
         ("x-fizz", "engine_networks") => json!(["n"]),
         ("x-fizz", "group") => json!("db"),
+        ("x-fizz", "monitor") => json!({"test": "check"}),
         ("x-fizz", "partition") => json!("singleton"),
         ("x-fizz", "placement") => json!({"nodes": ["a"]}),
         ("deploy.placement", "constraints") => json!(["node.labels.disk == ssd"]),

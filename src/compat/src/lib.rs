@@ -22,8 +22,13 @@ pub mod data_findings;
 pub mod disks;
 #[cfg(target_os = "linux")]
 pub mod gossip;
+pub mod model;
 #[cfg(target_os = "linux")]
 pub mod node;
+#[cfg(target_os = "linux")]
+pub mod reconcile;
+#[cfg(target_os = "linux")]
+pub mod scheduler;
 #[cfg(target_os = "linux")]
 pub mod stored_texts;
 #[cfg(target_os = "linux")]

@@ -67,4 +67,3 @@ pub use fizz_model::registry::is_proxy_image;
 pub use load::{LoadedProject, load, load_to_check};
 pub use proxy_labels::{remove_derived_filters, remove_derived_routes};
 pub use request::{LoadOptions, LoadRequest};
-pub use x_fizz::monitor::Monitor;

@@ -5,10 +5,6 @@ use super::spec::DeviceRequest;
 /// The kind of NVIDIA's GPUs.
 pub const NVIDIA_GPU: &str = "nvidia.com/gpu";
 
-/// The kind under which a node advertises the networks of its container engine. Like a device, such a network is on only
-/// some nodes, and any number of containers can share it.
-const ENGINE_NETWORK: &str = "fizz.internal/network";
-
 /// The name that stands for all devices of a kind.
 pub const ALL_DEVICES: &str = "all";
 
@@ -28,24 +24,6 @@ pub struct Device {
 }
 
 impl Device {
-    /// The most networks of its container engine that a node advertises.
-    #[doc(hidden)]
-    pub const ENGINE_NETWORKS_MAX: usize = 256;
-
-    /// The device that stands for a network of the node's container engine.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn of_engine_network(name: &str) -> Self {
-        Self { kind: ENGINE_NETWORK.to_owned(), name: name.to_owned(), aliases: vec![] }
-    }
-
-    /// The name of the engine's network that it stands for, if it does.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn engine_network(&self) -> Option<&str> {
-        (self.kind == ENGINE_NETWORK).then_some(&self.name)
-    }
-
     /// The name with the kind: `nvidia.com/gpu=0`.
     #[must_use]
     pub fn qualified_name(&self) -> String {

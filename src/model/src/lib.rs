@@ -25,6 +25,7 @@ mod plural;
 mod random;
 mod project_rights;
 pub mod registry;
+mod released;
 mod schedule;
 mod secret;
 pub mod spec;
@@ -49,7 +50,9 @@ pub use id::{
 };
 pub use label::{PUBLIC_ADDRESS_LABEL, check_label, parse_public_addresses};
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};
-pub use local_resource::{LocalResource, copied_data_name, copies_name, earlier_copy_of, is_path};
+pub use local_resource::{
+    ENGINE_NETWORKS_MAX, LocalResource, copied_data_name, copies_name, earlier_copy_of, is_path,
+};
 pub use login_code::{InvalidLoginCode, LoginCode};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use plural::counted;

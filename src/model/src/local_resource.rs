@@ -10,10 +10,14 @@ use crate::WallTime;
 
 const IMAGE: &str = "image:";
 const DEVICE: &str = "device/";
+const ENGINE_NETWORK: &str = "device/fizz.internal/network=";
 const GENERIC: &str = "generic/";
 const TAKEN_NAME: &str = "taken/name/";
 const TAKEN_PORT: &str = "taken/port/";
 const FULL_DISK: &str = "disk/full";
+
+/// The most networks of its container engine that a node advertises.
+pub const ENGINE_NETWORKS_MAX: usize = 256;
 
 /// One of the strings that a node advertises, without the prefix that says its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +30,8 @@ pub enum LocalResource<'a> {
     Image(&'a str),
     /// A device: `nvidia.com/gpu=0,ALIAS`.
     Device(&'a str),
+    /// A network of the node's container engine that containers of the mesh can join, by its name.
+    EngineNetwork(&'a str),
     /// One kind of Compose's `generic_resources`: `KIND=2`.
     Generic(&'a str),
     /// The name of a container that Fizz did not create.
@@ -42,6 +48,7 @@ impl<'a> LocalResource<'a> {
     pub fn parse(text: &'a str) -> Self {
         (text.starts_with('/').then_some(Self::Path(text)))
             .or_else(|| text.strip_prefix(IMAGE).map(Self::Image))
+            .or_else(|| engine_network_name(text).map(Self::EngineNetwork))
             .or_else(|| text.strip_prefix(DEVICE).map(Self::Device))
             .or_else(|| text.strip_prefix(GENERIC).map(Self::Generic))
             .or_else(|| text.strip_prefix(TAKEN_NAME).map(Self::TakenName))
@@ -57,6 +64,13 @@ impl<'a> LocalResource<'a> {
     }
 }
 
+/// The name in the string of an engine network. That string has the syntax of a device's, in which the kind ends at the last
+/// `=` and the name at a comma. Nodes of all releases must read it alike, as they must place replicas alike.
+fn engine_network_name(text: &str) -> Option<&str> {
+    let names = text.strip_prefix(ENGINE_NETWORK)?;
+    if names.contains('=') { None } else { names.split(',').next() }
+}
+
 /// The string that a node advertises.
 impl fmt::Display for LocalResource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -64,6 +78,7 @@ impl fmt::Display for LocalResource<'_> {
             Self::Volume(text) | Self::Path(text) => f.write_str(text),
             Self::Image(text) => write!(f, "{IMAGE}{text}"),
             Self::Device(text) => write!(f, "{DEVICE}{text}"),
+            Self::EngineNetwork(text) => write!(f, "{ENGINE_NETWORK}{text}"),
             Self::Generic(text) => write!(f, "{GENERIC}{text}"),
             Self::TakenName(text) => write!(f, "{TAKEN_NAME}{text}"),
             Self::TakenPort(text) => write!(f, "{TAKEN_PORT}{text}"),
@@ -129,6 +144,11 @@ mod tests {
             ("/device/a", LocalResource::Path("/device/a")),
             ("image:01ab", LocalResource::Image("01ab")),
             ("device/nvidia.com/gpu=0,a", LocalResource::Device("nvidia.com/gpu=0,a")),
+            ("device/fizz.internal/network=proxy", LocalResource::EngineNetwork("proxy")),
+            (
+                "device/fizz.internal/network=a=b",
+                LocalResource::Device("fizz.internal/network=a=b"),
+            ),
             ("generic/licence=3", LocalResource::Generic("licence=3")),
             ("taken/name/web", LocalResource::TakenName("web")),
             ("taken/port/udp/53/*/a", LocalResource::TakenPort("udp/53/*/a")),
@@ -137,5 +157,7 @@ mod tests {
             assert_eq!(LocalResource::parse(text), resource);
             assert_eq!(resource.to_string(), text);
         }
+        let with_comma = LocalResource::parse("device/fizz.internal/network=a,b");
+        assert_eq!(with_comma, LocalResource::EngineNetwork("a"));
     }
 }

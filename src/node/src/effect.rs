@@ -4,6 +4,7 @@
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
+    ops::Deref,
     sync::Arc,
 };
 
@@ -14,7 +15,10 @@ use fizz_cluster::{
 use fizz_model::{
     ContainerId, ContainerName, ContainerState, HostName, ImageId, Millis, NeighbourName, NodeId,
     NodeName, ProjectName, RuntimeId, SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash,
-    spec::{ContainerSpec, HealthTest, HookSpec, PrimaryCheck, ProjectSpec, PullPolicy},
+    spec::{
+        ContainerSpec, HealthTest, HookSpec, PrimaryCheck, ProjectSpec, PullPolicy,
+        ServiceExtension,
+    },
 };
 use zeroize::Zeroizing;
 
@@ -176,9 +180,26 @@ pub struct Fetch {
     pub rejoin_as: Option<WriterId>,
 }
 
-/// Everything that the daemon needs to create or start a container.
+/// Everything that the daemon needs to create or start a container. It dereferences to its base.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Launch {
+    /// The fields that the library has released.
+    pub base: BaseLaunch,
+    /// The keys of the container's definition that have no field in its spec.
+    pub extension: Arc<ServiceExtension>,
+}
+
+impl Deref for Launch {
+    type Target = BaseLaunch;
+
+    fn deref(&self) -> &BaseLaunch {
+        &self.base
+    }
+}
+
+/// The specs and the identity of a container to create or start.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BaseLaunch {
     /// The container's id.
     pub container: ContainerId,
     /// The container's name.

@@ -72,7 +72,9 @@ pub use deployments::{
     live_settings::has_other_settings,
     rollout::rollback_target,
 };
-pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSecretsKey};
+pub use effect::{
+    Activity, ApiEvent, BaseLaunch, Effect, EventSubject, Fetch, Launch, SetSecretsKey,
+};
 pub use event::{Event, Failure, HealthCheckResult, IngressHealth, Observation, Underlay};
 pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, view::LinkState};
 pub use fizz_cluster::state::OrderError;
@@ -365,7 +367,7 @@ impl Node {
             projects: store
                 .projects
                 .iter()
-                .map(|(name, parsed)| (name.clone(), parsed.spec.clone()))
+                .map(|(name, parsed)| (name.clone(), parsed.spec.base.clone()))
                 .collect(),
             old_specs_with_routes: store
                 .projects
@@ -384,7 +386,20 @@ impl Node {
             services_on_one_node: self.spreader.services_on_one_node().clone(),
             groups: agent.group_statuses(store),
         };
-        NodeView { base, missing_replicas: self.missing_replicas() }
+        NodeView {
+            base,
+            missing_replicas: self.missing_replicas(),
+            extensions: store
+                .projects
+                .iter()
+                .map(|(name, parsed)| (name.clone(), parsed.spec.extension.clone()))
+                .collect(),
+            old_extensions: store
+                .projects
+                .iter()
+                .flat_map(|(_, parsed)| parsed.old_extensions())
+                .collect(),
+        }
     }
 
     /// [`NodeView::missing_replicas`], without the rest of a view.

@@ -9,7 +9,9 @@ use fizz_model::{
 };
 use fizz_scheduler::local_image_key;
 
-use super::{BaseView, Launch, projects::parsed_project::local_image_services};
+use super::{
+    BaseLaunch, BaseView, Launch, NodeView, projects::parsed_project::local_image_services,
+};
 
 /// How a node gets a service's image.
 pub(super) struct ImagePolicy {
@@ -42,18 +44,27 @@ pub(super) fn image_policy(
     ImagePolicy { pull, requires_exact_image: is_built && (service.has_build || !is_never_pulled) }
 }
 
+impl NodeView {
+    /// [`BaseView::trial_launch`] with the service's extension.
+    #[must_use]
+    pub fn trial_launch(&self, key: &ServiceKey) -> Option<Launch> {
+        let service = self.extended_project(&key.project)?.service(&key.service)?;
+        Some(Launch { base: self.base.trial_launch(key)?, extension: service.extension })
+    }
+}
+
 impl BaseView {
     /// The launch of a trial container of a service, which is never started. Its id and name are the same for all
     /// services. `None` if the service's definition is not decoded.
     #[must_use]
-    pub fn trial_launch(&self, key: &ServiceKey) -> Option<Launch> {
+    pub fn trial_launch(&self, key: &ServiceKey) -> Option<BaseLaunch> {
         let template = &self.state.services().get(key)?.template;
         let project = self.projects.get(&key.project)?;
         let service = project.services.get(&key.service)?;
         let image = template.image.as_ref();
         let ImagePolicy { pull, requires_exact_image } = image_policy(project, service, image);
         let container = ContainerId(self.me.0);
-        Some(Launch {
+        Some(BaseLaunch {
             container,
             name: format!("fizz-trial-{}", container.short()).parse().ok()?,
             service: key.clone(),

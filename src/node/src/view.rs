@@ -15,8 +15,9 @@ use fizz_cluster::{
     topology::{AddressLayout, Primaries, TemplateSpecs, TopologyInputs},
 };
 use fizz_model::{
-    ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ServiceKey, WallTime,
-    spec::ProjectSpec,
+    ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ServiceKey, TemplateHash,
+    WallTime,
+    spec::{ExtendedProject, ProjectExtension, ProjectSpec, ServiceExtension},
 };
 use rpds::RedBlackTreeSetSync;
 
@@ -30,15 +31,39 @@ pub struct NodeView {
     /// The services with a replica that waits and has no container, with the reasons. What a container waits for is in
     /// [`BaseView::activities`].
     pub missing_replicas: BTreeMap<ServiceKey, Arc<str>>,
+    /// The extension of each spec in [`BaseView::projects`].
+    pub extensions: BTreeMap<ProjectName, Arc<ProjectExtension>>,
+    /// The extensions of earlier templates that differ from the current ones, as containers of these may still run.
+    pub old_extensions: BTreeMap<(ServiceKey, TemplateHash), Arc<ServiceExtension>>,
 }
 
 impl NodeView {
+    /// The spec of a deployment with its extension.
+    #[must_use]
+    pub fn extended_project(&self, name: &ProjectName) -> Option<ExtendedProject> {
+        Some(ExtendedProject {
+            base: Arc::clone(self.projects.get(name)?),
+            extension: self.extensions.get(name).cloned().unwrap_or_default(),
+        })
+    }
+
+    /// The extension of the template that a container runs. `None` if its project is not decoded.
+    #[must_use]
+    pub fn extension_of(&self, container: &ContainerRecord) -> Option<&ServiceExtension> {
+        let key = &container.service;
+        match self.old_extensions.get(&(key.clone(), container.template_hash)) {
+            Some(old) => Some(old),
+            None => Some(self.extensions.get(&key.project)?.of(&key.service)),
+        }
+    }
+
     /// Whether another view has the same topology, the same states of members, services and the runtime, and the same
     /// work in progress. Tasks that wait for a new view wait for one of these.
     #[must_use]
     pub fn has_same_decisions(&self, other: &Self) -> bool {
-        // All fields are named, so that a new one can't be forgotten. The reasons are read only when they are needed.
-        let Self { base, missing_replicas: _ } = self;
+        // All fields are named, so that a new one can't be forgotten. The reasons are read only when they are needed, and the
+        // extensions change only together with the projects or the state.
+        let Self { base, missing_replicas: _, extensions: _, old_extensions: _ } = self;
         base.has_same_decisions(other)
     }
 }
@@ -46,7 +71,12 @@ impl NodeView {
 impl From<BaseView> for NodeView {
     /// A view that knows nothing beyond its base.
     fn from(base: BaseView) -> Self {
-        Self { base, missing_replicas: BTreeMap::new() }
+        Self {
+            base,
+            missing_replicas: BTreeMap::new(),
+            extensions: BTreeMap::new(),
+            old_extensions: BTreeMap::new(),
+        }
     }
 }
 

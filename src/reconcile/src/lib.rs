@@ -38,7 +38,10 @@ pub use singleton_gate::SingletonGate;
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::{ContainerRecord, ServiceRecord};
-use fizz_model::{NodeId, ServiceName, Slot, spec::ServiceSpec};
+use fizz_model::{
+    NodeId, ServiceName, Slot,
+    spec::{ServiceExtension, ServiceSpec},
+};
 
 /// A project from the view of this node.
 #[derive(Debug)]
@@ -56,6 +59,8 @@ pub struct ServiceView<'a> {
     pub record: &'a ServiceRecord,
     /// The service's decoded Compose definition.
     pub spec: &'a ServiceSpec,
+    /// The keys of that definition that have no field in the spec.
+    pub extension: &'a ServiceExtension,
     /// Whether it is a global service, with one replica on each node.
     pub is_global: bool,
     /// Whether the project has overlay networks, so that its networks and published ports span the nodes.

@@ -115,7 +115,7 @@ pub(super) fn must_stop_first(view: &ServiceView<'_>) -> bool {
     view.singleton_gate.is_some()
         || view.spec.x_fizz.group.is_some()
         || has_fixed_port(view)
-        || view.spec.container.has_fixed_engine_address()
+        || view.extension.has_fixed_engine_address(&view.spec.container)
         || has_container_name
         || view.writes_local_volumes
         || !super::shared_namespace_services(view.spec).is_empty()

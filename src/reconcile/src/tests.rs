@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 use fizz_cluster::state::{DesiredState, Rollout, Stage, Template};
@@ -16,6 +16,8 @@ use super::*;
 
 const ME: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
+
+static NO_EXTENSION: LazyLock<ServiceExtension> = LazyLock::new(ServiceExtension::default);
 
 fn spec(name: &str, service: Value) -> ServiceSpec {
     let mut services = json!({"job": {"image": "job"}});
@@ -119,6 +121,7 @@ fn service_view<'a>(
     ServiceView {
         record,
         spec,
+        extension: &NO_EXTENSION,
         is_global: false,
         uses_overlay: false,
         writes_local_volumes: false,

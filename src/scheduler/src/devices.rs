@@ -16,26 +16,28 @@ use fizz_model::{
     spec::{DeviceRequest, ResourceLimits},
 };
 
-/// The devices and the generic resources of a node.
+/// The devices, the generic resources and the engine networks of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeDevices {
     /// The devices.
     pub devices: Vec<Device>,
     /// The number of each kind of generic resource.
     pub generic: BTreeMap<String, u64>,
+    /// The names of the networks of its container engine that containers of the mesh can join.
+    pub engine_networks: BTreeSet<String>,
 }
 
 impl NodeDevices {
-    /// Whether a local resource is a device or a generic resource.
+    /// Whether a local resource is a device, a generic resource or an engine network.
     #[must_use]
     pub fn is_resource(resource: &str) -> bool {
         matches!(
             LocalResource::parse(resource),
-            LocalResource::Device(_) | LocalResource::Generic(_)
+            LocalResource::Device(_) | LocalResource::Generic(_) | LocalResource::EngineNetwork(_)
         )
     }
 
-    /// The strings that a node publishes: `device/nvidia.com/gpu=0,ALIAS` and `generic/KIND=2`.
+    /// The strings that a node publishes, such as `device/nvidia.com/gpu=0,ALIAS` and `generic/KIND=2`.
     pub fn to_resources(&self) -> impl Iterator<Item = String> {
         let devices = self.devices.iter().map(|device| {
             let names = device
@@ -45,14 +47,10 @@ impl NodeDevices {
             LocalResource::Device(&names).to_string()
         });
         let generic = self.generic.iter().map(|(kind, number)| format!("{kind}={number}"));
-        devices.chain(generic.map(|text| LocalResource::Generic(&text).to_string()))
-    }
-
-    /// Whether the node's container engine has a network.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn has_engine_network(&self, name: &str) -> bool {
-        self.devices.iter().any(|device| device.engine_network() == Some(name))
+        let networks = self.engine_networks.iter();
+        devices
+            .chain(networks.map(|name| LocalResource::EngineNetwork(name).to_string()))
+            .chain(generic.map(|text| LocalResource::Generic(&text).to_string()))
     }
 
     /// Finds them among a node's local resources.
@@ -75,6 +73,8 @@ impl NodeDevices {
                 && let Ok(number) = number.parse()
             {
                 found.generic.insert(kind.to_owned(), number);
+            } else if let LocalResource::EngineNetwork(name) = resource {
+                found.engine_networks.insert(name.to_owned());
             }
         }
         found

@@ -12,8 +12,6 @@ use fizz_model::{
     spec::{MountKind, ProjectSpec, ServiceSpec},
 };
 
-use super::devices::NodeDevices;
-
 /// The number of digits of an image's id that a node advertises.
 const IMAGE_DIGITS: usize = 16;
 
@@ -31,12 +29,6 @@ pub fn local_image_key(id: &ImageId) -> Option<String> {
     is_id.then(|| LocalResource::Image(digits.get(..IMAGE_DIGITS).unwrap_or(digits)).to_string())
 }
 
-/// The name of the engine's network that a local resource stands for, if it does.
-pub(super) fn engine_network(resource: &str) -> Option<String> {
-    let found = NodeDevices::from_resources(&BTreeSet::from([resource.to_owned()]));
-    found.devices.first()?.engine_network().map(str::to_owned)
-}
-
 /// The resource as text for users: `volume shop_data`.
 pub(super) fn describe(resource: &str) -> String {
     match LocalResource::parse(resource) {
@@ -44,6 +36,7 @@ pub(super) fn describe(resource: &str) -> String {
         LocalResource::Path(path) => format!("data {path}"),
         LocalResource::Image(_) => "built image".to_owned(),
         LocalResource::Device(_)
+        | LocalResource::EngineNetwork(_)
         | LocalResource::Generic(_)
         | LocalResource::TakenName(_)
         | LocalResource::TakenPort(_)

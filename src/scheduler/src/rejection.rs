@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use fizz_model::{ContainerName, ServiceKey, ServiceName, Slot, spec::Constraint};
+use fizz_model::{ContainerName, LocalResource, ServiceKey, ServiceName, Slot, spec::Constraint};
 
 use super::{
     devices::Shortage,
@@ -193,7 +193,7 @@ impl fmt::Display for Rejection {
                 fmt_constraint(constraint, actual.as_ref(), f)
             }
             Self::MissingResource { resource, nodes } => {
-                if let Some(name) = local_resources::engine_network(resource) {
+                if let LocalResource::EngineNetwork(name) = LocalResource::parse(resource) {
                     return write!(f, "its Docker has no network `{name}`");
                 }
                 let resource = local_resources::describe(resource);

@@ -6,10 +6,11 @@ use std::{
 };
 
 use fizz_model::{
-    Device, GroupName, LocalResource, ServiceKey, ServiceName, Slot,
+    GroupName, LocalResource, ServiceKey, ServiceName, Slot,
     spec::{
         Constraint, MountKind, NetworkPartitionMode, NodeAttribute, ProjectSpec, ResourceLimits,
-        ServiceSpec, VolumeSharing, VolumeSpec, is_node_local_volume, replica_of_volume,
+        ServiceExtension, ServiceSpec, VolumeSharing, VolumeSpec, is_node_local_volume,
+        replica_of_volume,
     },
 };
 
@@ -182,15 +183,23 @@ impl PlacementRules {
         Self { resource_claim: Arc::new(resource_claim(spec, true)), ..self }
     }
 
-    /// The rules in a project with overlay networks, whose services join only their engine networks on a node.
+    /// The rules with those that follow from the service's extension. `overlay`: whether the project has overlay networks.
     #[must_use]
     #[doc(hidden)]
-    pub fn with_engine_networks(self, spec: &ServiceSpec, project: &ProjectSpec) -> Self {
-        let networks = spec.container.engine_networks(project);
-        Self { engine_networks: networks.map(|network| network.name.clone()).collect(), ..self }
+    pub fn with_extension(
+        mut self,
+        extension: &ServiceExtension,
+        project: &ProjectSpec,
+        overlay: bool,
+    ) -> Self {
+        if overlay {
+            let networks = extension.engine_network_specs(project);
+            self.engine_networks = networks.map(|network| network.name.clone()).collect();
+        }
+        self
     }
 
-    /// Whether the service needs any of the devices that a node advertises, which include its engine's networks.
+    /// Whether the service needs any of the devices, generic resources or engine networks that a node advertises.
     #[must_use]
     #[doc(hidden)]
     pub fn needs_devices(&self) -> bool {
@@ -330,7 +339,7 @@ impl PlacementRules {
                     || is_tolerated(RuleViolation::Constraint(constraint))
             })
             && self.engine_networks.iter().all(|name| {
-                node.devices.has_engine_network(name)
+                node.devices.engine_networks.contains(name)
                     || is_tolerated(RuleViolation::EngineNetwork(name))
             })
     }
@@ -365,8 +374,7 @@ impl RuleViolation<'_> {
                 required: required.to_owned(),
             },
             Self::EngineNetwork(name) => {
-                let device = Device::of_engine_network(name).qualified_name();
-                let resource = LocalResource::Device(&device).to_string();
+                let resource = LocalResource::EngineNetwork(name).to_string();
                 Rejection::MissingResource { resource, nodes: vec![] }
             }
             Self::Constraint(constraint) => Rejection::Constraint {

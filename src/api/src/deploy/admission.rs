@@ -6,8 +6,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_model::{
-    ClusterImage, ImageId, ProjectName, ServiceKey, ServiceName, registry::project_of_image,
-    spec::ProjectSpec,
+    ClusterImage, ImageId, ProjectName, ServiceKey, ServiceName,
+    registry::project_of_image,
+    spec::{ExtendedProject, ProjectSpec},
 };
 use fizz_node::{DeployRequest, FieldError, NodeView, ParsedCompose};
 use serde_json::Value;
@@ -45,6 +46,11 @@ impl Admitted {
     /// The project, unless its model can't be parsed. The node then refuses it, with all its errors.
     pub(super) fn spec(&self) -> Option<&Arc<ProjectSpec>> {
         self.request.parsed_compose.as_ref().map(|parsed_compose| &parsed_compose.project)
+    }
+
+    /// [`Self::spec`] with its extension.
+    pub(super) fn extended_project(&self) -> Option<ExtendedProject> {
+        self.request.parsed_compose.as_deref().map(ParsedCompose::extended_project)
     }
 
     pub(super) fn set_surroundings(&mut self, surroundings: Surroundings) {

@@ -5,8 +5,8 @@
 //! decision stays: neither a new network nor a node that is down replaces its containers.
 
 use fizz_model::{
-    Device, ProjectName,
-    spec::{NetworkAttachment, NetworkSpec, ProjectSpec, ServiceSpec},
+    ENGINE_NETWORKS_MAX, ProjectName,
+    spec::{ExtendedProject, NetworkAttachment, NetworkSpec, ServiceSpec},
 };
 use fizz_node::{
     DeployRequest, DeploymentPlan, ENGINE_NETWORKS, FieldError, NodeView, ParsedCompose,
@@ -43,7 +43,7 @@ pub(super) async fn decide(
         return Findings::default();
     }
     // If the model cannot be parsed, the node reports that together with all other errors.
-    let Ok(ParsedCompose { project, .. }) = ParsedCompose::parse(&request.model) else {
+    let Ok(project) = ParsedCompose::parse(&request.model).map(|it| it.extended_project()) else {
         return Findings::default();
     };
     let existing = neighbourhood.networks(app, &project).await;
@@ -52,7 +52,7 @@ pub(super) async fn decide(
 
 fn record_decisions(
     view: &NodeView,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
     existing: &ExistingNetworks,
     model: &mut Value,
 ) -> Findings {
@@ -63,14 +63,18 @@ fn record_decisions(
             continue;
         };
         let is_given = !definition["x-fizz"][KEY].is_null();
+        let given = &project.extension.of(&service.name).engine_networks;
         let mut keys = vec![];
         for (key, attachment) in service.container.attachments() {
             let Some(network) = project.networks.get(key).filter(|it| it.external) else {
                 continue;
             };
             let question = Question { view, project: &project.name, service, network };
-            let answer =
-                if is_given { Answer::given(attachment) } else { question.answer(existing) };
+            let answer = if is_given {
+                Answer::given(given.contains(key))
+            } else {
+                question.answer(existing)
+            };
             match answer {
                 Answer::Engine => {
                     keys.push(key);
@@ -107,8 +111,7 @@ fn unadvertised_network(key: &str, network: &NetworkSpec) -> FieldError {
     let message = format!(
         "this node has not advertised Docker's network `{}`, and runs no new replicas that join it until it has; a node \
          advertises at most {} networks, so if `docker network ls` shows more, remove unused ones",
-        network.name,
-        Device::ENGINE_NETWORKS_MAX
+        network.name, ENGINE_NETWORKS_MAX
     );
     FieldError::new(&["networks", key], message)
 }
@@ -117,15 +120,15 @@ fn unadvertised_network(key: &str, network: &NetworkSpec) -> FieldError {
 /// networks. A service that gets new containers has a warning instead.
 pub(super) fn correct_image_nodes(
     view: &NodeView,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
     plan: &mut DeploymentPlan,
 ) {
     for bound in &mut plan.node_bound_services {
         let Some(node) = bound.image else { continue };
         let Some(service) = project.services.get(&bound.service) else { continue };
         let Some(devices) = devices_of(view, node) else { continue };
-        let mut networks = service.container.engine_networks(project);
-        let Some(missing) = networks.find(|it| !devices.has_engine_network(&it.name)) else {
+        let mut networks = project.extension.of(&service.name).engine_network_specs(project);
+        let Some(missing) = networks.find(|it| !devices.engine_networks.contains(&it.name)) else {
             continue;
         };
         bound.image = None;
@@ -162,8 +165,8 @@ enum Answer {
 }
 
 impl Answer {
-    fn given(attachment: &NetworkAttachment) -> Self {
-        if attachment.is_in_engine() { Self::Engine } else { Self::Mesh }
+    fn given(is_listed: bool) -> Self {
+        if is_listed { Self::Engine } else { Self::Mesh }
     }
 }
 
@@ -218,16 +221,16 @@ impl Question<'_> {
 
     /// The decision of the deployed service, or else of the project's other services. `None` if none is on the network.
     fn was_in_engine(&self) -> Option<bool> {
-        let deployed = self.view.projects.get(self.project)?;
+        let deployed = self.view.extended_project(self.project)?;
         let decision = |service: &ServiceSpec| {
             let mut attachments = service.container.attachments();
-            let (_, attachment) = attachments.find(|(key, _)| {
+            let (key, _) = attachments.find(|(key, _)| {
                 deployed
                     .networks
                     .get(*key)
                     .is_some_and(|it| it.external && it.name == self.network.name)
             })?;
-            Some(attachment.is_in_engine())
+            Some(deployed.extension.of(&service.name).engine_networks.contains(key))
         };
         let own = deployed.services.get(&self.service.name).and_then(|it| decision(it));
         own.or_else(|| deployed.services.values().filter_map(|it| decision(it)).max())
@@ -281,7 +284,7 @@ fn ignored_settings(
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, sync::Arc};
+    use std::collections::BTreeSet;
 
     use fizz_cluster::state::{ClusterState, EncodingVersion, NodeRecord, WriterId};
     use fizz_model::{NodeId, NodeState, WallTime};
@@ -316,8 +319,8 @@ mod tests {
         model
     }
 
-    fn parse(model: &Value) -> Arc<ProjectSpec> {
-        ParsedCompose::parse(model).unwrap().project
+    fn parse(model: &Value) -> ExtendedProject {
+        ParsedCompose::parse(model).unwrap().extended_project()
     }
 
     fn decide_for(view: &NodeView, existing: &ExistingNetworks, model: &mut Value) -> Findings {
@@ -367,7 +370,9 @@ mod tests {
             assert!(findings.undecided.is_empty(), "{findings:?}");
         }
         let deployed = parse(&shop_with(&["proxy"]));
-        view.projects.insert(deployed.name.clone(), deployed);
+        let name = deployed.name.clone();
+        view.base.projects.insert(name.clone(), deployed.base);
+        view.extensions.insert(name, deployed.extension);
         let mut model = shop();
         let findings = decide_for(&view, &silent_engine(), &mut model);
         assert!(findings.undecided.is_empty(), "{findings:?}");

@@ -51,8 +51,7 @@ impl ExistingNetworks {
         // A node whose engine does not answer has advertised what it had.
         for (_, node) in view.state.members() {
             let devices = NodeDevices::from_resources(&node.local_resources);
-            let found = names.iter().filter(|name| devices.has_engine_network(name));
-            existing.in_docker.extend(found.cloned());
+            existing.in_docker.extend(&names & &devices.engine_networks);
         }
         existing
     }
@@ -80,7 +79,7 @@ pub(super) fn unknown_network(key: &str, name: &str, why: &str) -> FieldError {
     FieldError::new(&["networks", key], message)
 }
 
-/// The devices that a node advertises, which include the networks of its Docker.
+/// The devices and the networks of its Docker that a node advertises.
 pub(super) fn devices_of(view: &NodeView, node: NodeId) -> Option<NodeDevices> {
     let record = view.state.nodes().get(&node)?;
     Some(NodeDevices::from_resources(&record.local_resources))
@@ -91,7 +90,7 @@ fn unadvertised(view: &NodeView, names: &BTreeSet<String>) -> BTreeSet<String> {
     if view.address_plan.is_some()
         && let Some(devices) = devices_of(view, view.me)
     {
-        names.iter().filter(|name| !devices.has_engine_network(name)).cloned().collect()
+        names - &devices.engine_networks
     } else {
         BTreeSet::new()
     }

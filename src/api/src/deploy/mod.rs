@@ -96,7 +96,7 @@ impl Deployment<'_> {
         explanation.compare_volumes(&admitted, &existing);
         if planned.overlay {
             explanation.add_mesh_warnings();
-            if let Some(spec) = admitted.spec()
+            if let Some(spec) = &admitted.extended_project()
                 && losses.is_empty()
             {
                 explanation.add_warnings(shadowed_names::warnings(app, &neighbourhood, spec).await);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use fizz_cluster::state::ClusterState;
 use fizz_model::{
     registry::proxy_of_image,
-    spec::{NetworkMode, NetworkSpec, ProjectSpec, ServiceSpec, ThirdPartyProxy},
+    spec::{ExtendedProject, NetworkMode, NetworkSpec, ProjectSpec, ServiceSpec, ThirdPartyProxy},
 };
 use fizz_node::{DeployRequest, ENGINE_NETWORKS, FieldError, Refusal};
 use fizz_runtime::{Neighbour, labels};
@@ -35,7 +35,7 @@ const NAMES_MAX: usize = 5;
 
 /// A project that moves, and what the engine of its node has.
 struct Move<'a> {
-    project: &'a ProjectSpec,
+    project: &'a ExtendedProject,
     /// The running containers of other projects and tools.
     neighbours: &'a [Neighbour],
     /// Whether containers join networks themselves, and not through a pause container.
@@ -50,7 +50,7 @@ pub(super) async fn errors(
     admitted: &Admitted,
     adopt: bool,
 ) -> ApiResult<Vec<FieldError>> {
-    let Some(project) = admitted.spec() else { return Ok(vec![]) };
+    let Some(project) = &admitted.extended_project() else { return Ok(vec![]) };
     let request = admitted.request();
     let view = app.backend.view();
     let deployed = view.state.deployments().get(&project.name);
@@ -71,7 +71,7 @@ pub(super) async fn will_be_in_mesh(app: &App, request: &DeployRequest) -> ApiRe
 /// The reasons not to move a project to the mesh. Unless it is a dry run, they are a refusal.
 pub(crate) async fn check(
     app: &App,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
     trust: Trust,
     dry_run: bool,
 ) -> ApiResult<Vec<FieldError>> {
@@ -97,7 +97,7 @@ fn cluster_allows_hook(state: &ClusterState) -> bool {
 async fn find_losses(
     app: &App,
     neighbourhood: &Neighbourhood,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
 ) -> ApiResult<Vec<FieldError>> {
     let Some(engine) = neighbourhood.home_engine(app, project).await? else { return Ok(vec![]) };
     let neighbours = engine.neighbours.as_slice();
@@ -170,7 +170,7 @@ impl Move<'_> {
     fn loss_of_external_network(&self, key: &str, network: &NetworkSpec) -> Option<String> {
         let mut users = self.users_of(key);
         let service =
-            users.find(|it| it.container.engine_network_keys().all(|other| other != key))?;
+            users.find(|it| !self.project.extension.of(&it.name).engine_networks.contains(key))?;
         Some(format!(
             "{} would leave the engine's network `{}`; to keep it, deploy with `fizz up` on a node with Docker and without \
              `x-fizz.engine_networks`, after all nodes have been upgraded, and otherwise run `fizz down` or `docker compose \
@@ -188,7 +188,7 @@ impl Move<'_> {
         let proxy = proxy_name(self.project, self.neighbours, kind)?;
         let lost = format!("{proxy} reads Docker's socket, and would no longer find this service");
         let own_proxy = "or remove that proxy, as Fizz's own reads the same labels";
-        if service.container.engine_network_keys().next().is_none() {
+        if self.project.extension.of(&service.name).engine_networks.is_empty() {
             return Some(format!(
                 "{lost}, as Docker does not know addresses in the mesh; put both on a Docker network with `external: true`, \
                  {own_proxy}"

@@ -3,7 +3,7 @@
 //! A container on an engine network asks Docker's DNS server first. That knows the names on the engine's networks, but not
 //! those in the mesh. So another project's `db` on a shared network would get the connections for the project's own.
 
-use fizz_model::spec::{ProjectSpec, ServiceSpec};
+use fizz_model::spec::{ExtendedProject, ServiceSpec};
 use fizz_node::FieldError;
 use fizz_runtime::{Neighbour, labels};
 
@@ -17,16 +17,15 @@ const SERVICE_LABELS: [&str; 2] = [labels::COMPOSE_SERVICE, labels::SERVICE];
 pub(super) async fn warnings(
     app: &App,
     neighbourhood: &Neighbourhood,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
 ) -> Vec<FieldError> {
-    let mut services = project.services.values();
-    if services.all(|service| service.container.engine_network_keys().next().is_none()) {
+    if project.extension.services.values().all(|service| service.engine_networks.is_empty()) {
         return vec![];
     }
     warnings_for(project, neighbourhood.containers(app, project).await)
 }
 
-fn warnings_for(project: &ProjectSpec, listed: ApiResult<&[Neighbour]>) -> Vec<FieldError> {
+fn warnings_for(project: &ExtendedProject, listed: ApiResult<&[Neighbour]>) -> Vec<FieldError> {
     match listed {
         Ok(neighbours) => find(project, neighbours),
         Err(error) => {
@@ -40,14 +39,14 @@ fn warnings_for(project: &ProjectSpec, listed: ApiResult<&[Neighbour]>) -> Vec<F
 }
 
 /// The names that these other containers take from the project's services.
-pub(super) fn find(project: &ProjectSpec, neighbours: &[Neighbour]) -> Vec<FieldError> {
+pub(super) fn find(project: &ExtendedProject, neighbours: &[Neighbour]) -> Vec<FieldError> {
     let mut problems = vec![];
     for client in project.services.values() {
-        for network in client.container.engine_networks(project) {
+        for network in project.extension.of(&client.name).engine_network_specs(project) {
             let on_network = neighbours.iter().filter(|it| it.networks.contains(&network.name));
             for neighbour in on_network {
                 let mut servers =
-                    project.services.values().filter(|it| share_mesh_network(client, it));
+                    project.services.values().filter(|it| share_mesh_network(project, client, it));
                 let Some(server) = servers.find(|it| has_name(neighbour, it.name.as_str())) else {
                     continue;
                 };
@@ -67,10 +66,15 @@ pub(super) fn find(project: &ProjectSpec, neighbours: &[Neighbour]) -> Vec<Field
 }
 
 /// Whether a client reaches another service in the mesh, and not on one of its engine networks.
-fn share_mesh_network(client: &ServiceSpec, server: &ServiceSpec) -> bool {
+fn share_mesh_network(
+    project: &ExtendedProject,
+    client: &ServiceSpec,
+    server: &ServiceSpec,
+) -> bool {
     let is_on = |key: &String| server.container.attachments().any(|(other, _)| other == key);
     let mut shared = client.container.attachments().filter(|(key, _)| is_on(key)).peekable();
-    shared.peek().is_some() && shared.all(|(_, attachment)| !attachment.is_in_engine())
+    let engine_networks = &project.extension.of(&client.name).engine_networks;
+    shared.peek().is_some() && shared.all(|(key, _)| !engine_networks.contains(key))
 }
 
 fn has_name(container: &Neighbour, name: &str) -> bool {
@@ -102,7 +106,7 @@ mod tests {
                 "proxy": {"name": "proxy", "external": true},
             },
         });
-        let project = ParsedCompose::parse(&model).unwrap().project;
+        let project = ParsedCompose::parse(&model).unwrap().extended_project();
         let neighbours = [Neighbour {
             name: "db".to_owned(),
             image: "other".to_owned(),

@@ -104,8 +104,7 @@ fn render_node(
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
     let (state, since) = member_status(view, id, record, now);
     // A node advertises its devices in one list with its volumes and images.
-    let NodeDevices { mut devices, generic } = NodeDevices::from_resources(&record.local_resources);
-    devices.retain(|device| device.engine_network().is_none());
+    let NodeDevices { devices, generic, .. } = NodeDevices::from_resources(&record.local_resources);
     wire::Node {
         id: id.to_string(),
         name: record.name.to_string(),

@@ -106,7 +106,7 @@ pub(super) async fn migrate(
     let wire::Migrate { if_version, dry_run } = payload;
     let name = lookup::parse_project(&project)?;
     let view = app.backend.view();
-    if let Some(spec) = view.projects.get(&name)
+    if let Some(spec) = &view.extended_project(&name)
         && view.address_plan.is_some()
         && !view.state.uses_overlay(&name)
     {

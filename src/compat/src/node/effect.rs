@@ -11,12 +11,24 @@ use fizz_cluster::{
 };
 use fizz_model::{
     ContainerId, Millis, NodeId, ProjectName, RuntimeId, SecretsLockId, ServiceKey,
-    spec::{HealthTest, HookSpec, PrimaryCheck},
+    spec::{HealthTest, HookSpec, PrimaryCheck, ServiceExtension},
 };
-use fizz_node::{ApiEvent, Fetch, Launch, Refusal, RequestId, SetSecretsKey};
+use fizz_node::{ApiEvent, BaseLaunch, Fetch, Launch, Refusal, RequestId, SetSecretsKey};
 
 use super::request::Response;
-use crate::conversion::released_enum;
+use crate::conversion::{Released, released_enum};
+
+impl Released for BaseLaunch {
+    type Inner = Launch;
+
+    fn into_inner(self) -> Launch {
+        Launch { extension: Arc::new(ServiceExtension::from_marks(&self.spec)), base: self }
+    }
+
+    fn from_inner(inner: Launch) -> Option<Self> {
+        Some(inner.base)
+    }
+}
 
 released_enum! {
     /// An action that a node asks the daemon to carry out.
@@ -25,9 +37,9 @@ released_enum! {
         Persist(updates: Vec<StateUpdate>),
         Reply(id: RequestId, answer: Result<Response, Refusal> as converted),
         Notify(event: ApiEvent),
-        Launch(launch: Box<Launch>),
-        Start(launch: Box<Launch>),
-        ReconnectNetworks(launch: Box<Launch>),
+        Launch(launch: Box<BaseLaunch> as converted),
+        Start(launch: Box<BaseLaunch> as converted),
+        ReconnectNetworks(launch: Box<BaseLaunch> as converted),
         Stop { container: ContainerId, runtime_id: RuntimeId, hooks: Vec<HookSpec>, grace: Option<Millis>, drain: Option<Millis> },
         Signal { container: ContainerId, runtime_id: RuntimeId, signal: String },
         Remove { container: ContainerId, runtime_id: Option<RuntimeId>, volumes: bool },

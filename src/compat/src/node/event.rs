@@ -14,11 +14,10 @@ use fizz_model::{
     ContainerId, ImageId, NodeId, ObservedContainer, ProjectName, SecretsLockId, spec::HealthSpec,
 };
 use fizz_node::{
-    Activity, Failure, HealthCheckResult, IngressHealth, NodeInventory, Observation, RequestId,
-    Underlay,
+    Activity, Failure, HealthCheckResult, IngressHealth, Observation, RequestId, Underlay,
 };
 
-use super::request::Request;
+use super::{inventory::NodeInventory, request::Request};
 use crate::{conversion::released_enum, data_findings::DataReport};
 
 released_enum! {
@@ -28,7 +27,7 @@ released_enum! {
         Requested(id: RequestId, request: Request as converted),
         RuntimeFound(version: Arc<str>),
         ContainersListed(list: Vec<ObservedContainer>, image_health: BTreeMap<ImageId, HealthSpec>),
-        NodeInventory(inventory: NodeInventory),
+        NodeInventory(inventory: NodeInventory as converted),
         DataReported(report: Box<DataReport> as converted),
         DiskFull(is_full: bool),
         RuntimeLost(reason: Arc<str>),

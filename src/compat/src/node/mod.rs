@@ -2,18 +2,23 @@
 
 mod effect;
 mod event;
+mod inventory;
 mod record;
 mod request;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::{ClusterState, NodeRecord, released::ENCODING_VERSION};
-use fizz_model::{ContainerId, MonotonicTime, NodeId, Now, ProjectName, ServiceKey};
+use fizz_model::{
+    ContainerId, MonotonicTime, NodeId, Now, ProjectName, ServiceKey,
+    spec::{ProjectExtension, ServiceExtension},
+};
 use fizz_node::{self as inner, BaseView, ClusterConfig, Placements, RuntimeRequest};
 
 use crate::conversion::Released;
 pub use effect::Effect;
 pub use event::Event;
+pub use inventory::NodeInventory;
 pub use record::RecordRequest;
 pub use request::{Request, Response};
 
@@ -110,5 +115,14 @@ impl Node {
 
 /// The inner view for one that a program has passed.
 pub(crate) fn inner_view(view: &BaseView) -> inner::NodeView {
-    view.clone().into()
+    let mut inner = inner::NodeView::from(view.clone());
+    for (name, project) in &view.projects {
+        let mut extension = ProjectExtension::default();
+        for (service, spec) in &project.services {
+            let marked = ServiceExtension::from_marks(&spec.container);
+            extension.services.insert(service.clone(), Arc::new(marked));
+        }
+        inner.extensions.insert(name.clone(), Arc::new(extension));
+    }
+    inner
 }

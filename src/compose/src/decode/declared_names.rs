@@ -8,7 +8,7 @@ use super::{super::tree_query, cursor::Cursor, image};
 
 /// How strictly a project is decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DecodeMode {
+pub enum DecodeMode {
     /// A complete project: all errors are reported.
     Complete,
     /// A project with errors in other places. Images and references may be missing because of those.

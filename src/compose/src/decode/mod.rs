@@ -24,37 +24,39 @@ pub use contents::{
     CONTENT_BYTES_MAX, SECRET_VERSION, inline_config_contents, inline_seccomp_profiles,
     secret_values,
 };
+pub use declared_names::DecodeMode;
 
 use fizz_model::{
     ProjectName, ServiceName,
-    spec::{ProjectSpec, ServiceSpec},
+    spec::{ExtendedProject, ProjectExtension, ProjectSpec, ServiceSpec},
 };
 
 use super::{problem::Problems, tree::Node, x_fizz};
 use cursor::Cursor;
-use declared_names::{DeclaredNames, DecodeMode, parse_service};
+use declared_names::{DeclaredNames, parse_service};
 
-/// Decodes a canonical tree and reports every problem; `None` if any of them is an error.
+/// Decodes a canonical tree into its spec alone, and reports every problem; `None` if any of them is an error.
 pub fn project(root: &Node, problems: &mut Problems) -> Option<ProjectSpec> {
-    decode_with_problems(root, problems, DecodeMode::Complete)
+    extended_project(root, problems, DecodeMode::Complete).map(|it| Arc::unwrap_or_clone(it.base))
 }
 
 /// Reports the invalid values of a project that already has errors.
 pub(super) fn check_partial(root: &Node, problems: &mut Problems) {
-    decode_with_problems(root, problems, DecodeMode::Partial);
+    extended_project(root, problems, DecodeMode::Partial);
 }
 
 /// Decodes a stored deployment. References to removed services are allowed, and so are image names that earlier
 /// releases accepted.
 pub fn stored_project(root: &Node, problems: &mut Problems) -> Option<ProjectSpec> {
-    decode_with_problems(root, problems, DecodeMode::Stored)
+    extended_project(root, problems, DecodeMode::Stored).map(|it| Arc::unwrap_or_clone(it.base))
 }
 
-fn decode_with_problems(
+/// Decodes a canonical tree into its spec and its extension, and reports every problem; `None` if any of them is an error.
+pub fn extended_project(
     root: &Node,
     problems: &mut Problems,
     mode: DecodeMode,
-) -> Option<ProjectSpec> {
+) -> Option<ExtendedProject> {
     let had_errors = problems.has_errors();
     let shared_problems = RefCell::new(mem::take(problems));
     let spec = decode(&Cursor::root(root, &shared_problems), mode);
@@ -62,7 +64,7 @@ fn decode_with_problems(
     if problems.has_errors() && !had_errors { None } else { spec }
 }
 
-fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
+fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ExtendedProject> {
     let name = root.key("name");
     if !name.is_set() {
         name.error("the project has no name");
@@ -70,9 +72,12 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
     let name: ProjectName = name.name()?;
     let names = DeclaredNames::of(root, &name, mode);
     let mut services = BTreeMap::new();
+    let mut extensions = BTreeMap::new();
     for (key, cursor) in root.key("services").entries() {
         if let Some(name) = parse_service(key, &cursor) {
-            services.insert(name.clone(), Arc::new(service::decode(&cursor, &names, name)));
+            let service = service::decode(&cursor, &names, name.clone());
+            services.insert(name.clone(), service.base);
+            extensions.insert(name, service.extension);
         }
     }
     if mode == DecodeMode::Complete {
@@ -100,7 +105,8 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
         x_fizz::http::check_project(root, &project);
         x_fizz::group::check_project(root, &project);
     }
-    Some(project)
+    let extension = ProjectExtension { services: extensions };
+    Some(ExtendedProject { base: Arc::new(project), extension: Arc::new(extension) })
 }
 
 /// Checks the jobs of `x-fizz.pre_deploy`, which run before each version of a service is rolled out: they must

@@ -1,12 +1,13 @@
 //! Decodes a service: its containers, dependencies, replicas and updates, and Fizz's own settings under `x-fizz`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_model::{
     Millis, ServiceName,
     spec::{
-        Dependency, DependencyCondition, DeployMode, INIT_SERVICE_LABEL, PullPolicy,
-        RestartCondition, RestartSpec, ServiceFizzSettings, ServiceSpec,
+        ContainerSpec, Dependency, DependencyCondition, DeployMode, ExtendedService,
+        INIT_SERVICE_LABEL, PullPolicy, RestartCondition, RestartSpec, ServiceExtension,
+        ServiceFizzSettings, ServiceSpec,
     },
 };
 
@@ -22,11 +23,12 @@ pub(super) fn decode(
     cursor: &Cursor<'_>,
     names: &DeclaredNames<'_>,
     name: ServiceName,
-) -> ServiceSpec {
+) -> ExtendedService {
     let has_build = cursor.key("build").is_set();
     let mut container = container::decode(cursor, names);
     container.image = image(cursor, names, &name, container.image);
-    x_fizz::engine_networks::mark_attachments(cursor, &mut container);
+    let extension = extension(cursor, &container);
+    extension.mark_for_released_methods(&mut container);
     let fizz_settings = x_fizz::service(cursor, names, &name);
     let mut deploy = deploy::decode(cursor);
     if fizz_settings.job.is_some() || fizz_settings.cron.is_some() {
@@ -74,7 +76,7 @@ pub(super) fn decode(
         };
         depends_on.insert(job.clone(), completed);
     }
-    ServiceSpec {
+    let spec = ServiceSpec {
         container_name,
         depends_on,
         deploy,
@@ -85,6 +87,19 @@ pub(super) fn decode(
         x_fizz: fizz_settings,
         init_containers: init_containers(cursor, names, &name),
         name,
+    };
+    ExtendedService { base: Arc::new(spec), extension: Arc::new(extension) }
+}
+
+/// Decodes the keys that have no field in the service's spec.
+fn extension(service: &Cursor<'_>, container: &ContainerSpec) -> ServiceExtension {
+    let settings = service.key("x-fizz");
+    ServiceExtension {
+        engine_networks: x_fizz::engine_networks::decode(
+            &settings.key("engine_networks"),
+            container,
+        ),
+        monitor: x_fizz::monitor::decode(&settings),
     }
 }
 

@@ -51,7 +51,6 @@ pub(super) fn service(
     let update = mapping_with_keys(&cursor.key("update"), &["canary", "canary_weight", "snapshot"]);
     let health = mapping_with_keys(&cursor.key("health"), &HEALTH_KEYS);
     let nodes = placement.key("nodes");
-    monitor::check(&cursor);
     ServiceFizzSettings {
         node_labels: placement.key("labels").pairs(),
         nodes: nodes

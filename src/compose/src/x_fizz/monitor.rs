@@ -1,59 +1,28 @@
 //! Decodes `x-fizz.monitor`, the check whose failures are only reported.
 
-use std::cell::RefCell;
-
-use fizz_model::{Millis, spec::HealthTest};
-use serde_json::Value;
+use fizz_model::{
+    Millis,
+    spec::{HealthTest, Monitor},
+};
 
 use super::{
     checks::{command_test, positive_duration},
     keys::mapping_with_keys,
 };
-use crate::{decode::cursor::Cursor, json};
+use crate::decode::cursor::Cursor;
 
 // The defaults are those of a health check.
 const INTERVAL: Millis = Millis::from_secs(30);
 const TIMEOUT: Millis = Millis::from_secs(30);
 const RETRIES: u32 = 3;
 
-/// `x-fizz.monitor` of a service. It is not part of the service's spec, so no decision about a container can depend on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Monitor {
-    /// The command.
-    pub test: HealthTest,
-    /// The time between the end of a test and the start of the next.
-    pub interval: Millis,
-    /// How long a test may take before it counts as failed.
-    pub timeout: Millis,
-    /// The number of consecutive failures after which the output is a problem.
-    pub retries: u32,
-}
-
-impl Monitor {
-    /// The monitor in the JSON of a service's definition, which has been checked.
-    #[must_use]
-    pub fn of_definition(definition: &str) -> Option<Self> {
-        // Most definitions need not be parsed.
-        if !definition.contains(r#""monitor""#) {
-            return None;
-        }
-        let definition: Value = definition.parse().ok()?;
-        let tree = json::to_tree(definition.pointer("/x-fizz/monitor")?);
-        decode(&Cursor::root(&tree, &RefCell::default()))
-    }
-}
-
-/// Checks the monitor in a service's `x-fizz`. A key without a value is refused, as older nodes could not read it either.
-pub(super) fn check(x_fizz: &Cursor<'_>) {
+/// Decodes the monitor in a service's `x-fizz`. A key without a value is refused, as older nodes could not read it either.
+pub(crate) fn decode(x_fizz: &Cursor<'_>) -> Option<Monitor> {
     let monitor = x_fizz.key("monitor");
     if x_fizz.has_key("monitor") && !monitor.is_set() {
         monitor.error("has no command; set `test`, or remove the monitor with `!reset null`");
     }
-    decode(&monitor);
-}
-
-fn decode(cursor: &Cursor<'_>) -> Option<Monitor> {
-    let cursor = mapping_with_keys(cursor, &["interval", "retries", "test", "timeout"]);
+    let cursor = mapping_with_keys(&monitor, &["interval", "retries", "test", "timeout"]);
     cursor.node()?.as_map()?;
     let test = command_test(&cursor.key("test")).filter(|test| *test != HealthTest::Disabled);
     if test.is_none() {
@@ -72,16 +41,27 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::problem::Problems;
+    use crate::{
+        decode::{DecodeMode, extended_project},
+        json,
+        problem::Problems,
+    };
 
     #[test]
-    fn a_monitor_is_read_from_a_definition() {
-        let definition = json!({"x-fizz": {"monitor": {"test": "check", "interval": "2s"}}});
+    fn a_monitor_is_in_the_extension_and_leaves_the_spec_as_it_is() {
+        let decode = |service| {
+            let model = json::to_tree(&json!({"name": "shop", "services": {"db": service}}));
+            extended_project(&model, &mut Problems::default(), DecodeMode::Complete).unwrap()
+        };
+        let monitor = json!({"test": "check", "interval": "2s"});
+        let with = decode(json!({"image": "db", "x-fizz": {"monitor": monitor}}));
+        let without = decode(json!({"image": "db"}));
         let test = HealthTest::Shell("check".into());
         let expected = Monitor { test, interval: Millis(2_000), timeout: TIMEOUT, retries: 3 };
-        assert_eq!(Monitor::of_definition(&definition.to_string()), Some(expected));
-        let other = json!({"deploy": {"update_config": {"monitor": "5s"}}});
-        assert_eq!(Monitor::of_definition(&other.to_string()), None);
+        let db = "db".parse().unwrap();
+        assert_eq!(with.extension.of(&db).monitor, Some(expected));
+        assert_eq!(without.extension.of(&db).monitor, None);
+        assert_eq!(with.base, without.base);
     }
 
     #[test]

@@ -11,7 +11,8 @@ use std::{
 use fizz_cluster::state::{DesiredState, Template};
 use fizz_io::lock;
 use fizz_model::{
-    Device, ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState, is_path,
+    ENGINE_NETWORKS_MAX, ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState,
+    is_path,
     spec::{HealthSpec, ProjectSpec, is_node_local_volume},
 };
 use fizz_node::{Event, NodeInventory, NodeView, Observation, RuntimeRequest};
@@ -285,7 +286,7 @@ impl ContainerInspector {
         let view = self.view.borrow().clone();
         taken.extend(taken_ports_and_names::of_programs(&view, None).await);
         let mut devices = self.devices().await?;
-        devices.devices.extend(self.engine_networks().await?);
+        devices.engine_networks = self.engine_networks().await?;
         Ok(NodeInventory {
             project_volumes: names(project_volumes),
             external_volumes: names(external_volumes),
@@ -296,18 +297,14 @@ impl ContainerInspector {
     }
 
     /// The networks of the engine that containers of the mesh can join.
-    async fn engine_networks(&self) -> Result<Vec<Device>, RuntimeError> {
+    async fn engine_networks(&self) -> Result<BTreeSet<String>, RuntimeError> {
         let is_in_mesh = self.view.borrow().address_plan.is_some();
-        let Some(docker) = self.runtime.docker_api() else { return Ok(vec![]) };
+        let Some(docker) = self.runtime.docker_api() else { return Ok(BTreeSet::new()) };
         if !is_in_mesh || docker.flavour().await? != Flavour::Docker {
-            return Ok(vec![]);
+            return Ok(BTreeSet::new());
         }
         let names = docker.local_networks().await?;
-        Ok(names
-            .iter()
-            .take(Device::ENGINE_NETWORKS_MAX)
-            .map(|name| Device::of_engine_network(name))
-            .collect())
+        Ok(names.into_iter().take(ENGINE_NETWORKS_MAX).collect())
     }
 
     /// An image's own health check. `None` if it has none, or if the image was removed although a container uses it.

@@ -48,7 +48,8 @@ impl DeviceDiscovery {
             devices = usable_devices(&runtime.info().await?, devices, gpus);
         }
         devices.truncate(DEVICES_MAX);
-        Ok(NodeDevices { devices, generic: self.settings.generic_resources.clone() })
+        let generic = self.settings.generic_resources.clone();
+        Ok(NodeDevices { devices, generic, ..NodeDevices::default() })
     }
 
     fn log_new_problems(&self, problems: &[String]) {

@@ -4,8 +4,8 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use fizz_model::spec::{ContainerSpec, ProjectSpec};
 use fizz_network::DefaultRoute;
+use fizz_node::Launch;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
@@ -28,11 +28,11 @@ pub(crate) struct MeshLink {
 }
 
 impl MeshLink {
-    pub(crate) fn of(spec: &ContainerSpec, project: &ProjectSpec) -> Self {
-        let is_beside_engine = spec.engine_network_keys().next().is_some();
+    pub(crate) fn of(launch: &Launch) -> Self {
+        let is_beside_engine = !launch.extension.engine_networks.is_empty();
         let mut link = Self { is_beside_engine, ..Self::default() };
-        for (key, attachment) in spec.attachments().filter(|(_, it)| !it.is_in_engine()) {
-            let Some(network) = project.networks.get(key) else { continue };
+        for (key, attachment) in launch.extension.mesh_attachments(&launch.spec) {
+            let Some(network) = launch.project.networks.get(key) else { continue };
             link.has_outside_access |= is_beside_engine && !network.internal;
             link.fixed_addresses.extend(attachment.fixed_addresses());
             link.subnets.extend(network.ipam.pools.iter().filter_map(|pool| pool.subnet.clone()));

@@ -2,18 +2,24 @@
 
 use std::{sync::Arc, time::Duration};
 
-use fizz_compose::Monitor;
-use fizz_model::{ContainerId, RuntimeId};
+use fizz_model::{ContainerId, RuntimeId, spec::Monitor};
 use fizz_node::NodeView;
 use tokio_util::sync::CancellationToken;
 
 use super::prober::{ProbeTarget, Prober};
-use crate::{clock::Clock, duty::Duty, evidence::SharedEvidence, services::Services, tasks::Tasks};
+use crate::{
+    clock::Clock, duty::Duty, evidence::SharedEvidence, node_handle::NodeHandle,
+    services::Services, tasks::Tasks,
+};
 
 /// The limit of concurrent monitors.
 const RUNS_MAX: usize = 32;
 
+/// The delay after a run that finds no monitor, because the view has changed since the containers were listed.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
 pub(crate) struct Monitors {
+    node: NodeHandle,
     prober: Prober,
     evidence: SharedEvidence,
     clock: Clock,
@@ -24,16 +30,24 @@ pub(crate) struct Monitors {
 pub(crate) struct Monitored {
     container: ContainerId,
     runtime_id: RuntimeId,
+    /// A change of the definition starts the monitor again.
     definition: Arc<str>,
 }
 
 impl Monitors {
     pub(crate) fn new(services: &Services, tasks: &Tasks) -> Self {
         Self {
+            node: services.node.clone(),
             prober: Prober::new(services, tasks),
             evidence: services.evidence.clone(),
             clock: services.clock,
         }
+    }
+
+    /// The monitor of the template that a container runs.
+    fn monitor_of(&self, container: ContainerId) -> Option<Monitor> {
+        let view = self.node.view();
+        view.extension_of(view.state.container(container)?)?.monitor.clone()
     }
 }
 
@@ -50,7 +64,7 @@ impl Duty for Monitors {
             let definition = &service.template_of(container.template_hash).definition;
             if container.state.is_up()
                 && container.one_off.is_none()
-                && Monitor::of_definition(definition).is_some()
+                && view.extension_of(container).is_some_and(|it| it.monitor.is_some())
                 && let Some(runtime_id) = container.runtime_id.clone()
             {
                 items.push(Monitored {
@@ -69,7 +83,7 @@ impl Duty for Monitors {
     }
 
     async fn run(&self, item: &Monitored, unlisted: &CancellationToken) -> Option<Duration> {
-        let monitor = Monitor::of_definition(&item.definition)?;
+        let Some(monitor) = self.monitor_of(item.container) else { return Some(RETRY_DELAY) };
         let target = ProbeTarget {
             container: item.container,
             runtime_id: item.runtime_id.clone(),

@@ -14,7 +14,11 @@ use fizz_cluster::{
         decode_write,
     },
 };
-use fizz_compose::Monitor;
+use fizz_compose::{
+    decode::{DecodeMode, extended_project},
+    json::to_tree,
+    problem::Problems,
+};
 use fizz_history::{History, SIZE_MIN, Selection};
 use fizz_model::{
     ContainerState, Millis, ProjectName, ProjectRights, SecretScope, WallTime, git::GitRef,
@@ -318,7 +322,14 @@ fn the_texts_in_the_records_of_0_6_keep_their_meaning() {
 
     let definition = &state.services().get(&web.service).unwrap().template.definition;
     assert!(definition.contains(r#""engine_networks":["proxy"]"#), "{definition}");
-    let monitor = Monitor::of_definition(definition).unwrap();
+    let deployment = state.deployments().get(&web.service.project).unwrap();
+    let mut model: serde_json::Value = deployment.model.parse().unwrap();
+    model["services"]["web"] = definition.parse().unwrap();
+    let project =
+        extended_project(&to_tree(&model), &mut Problems::default(), DecodeMode::Stored).unwrap();
+    let extension = project.extension.of(&web.service.service);
+    assert!(extension.engine_networks.iter().eq(["proxy"]));
+    let monitor = extension.monitor.as_ref().unwrap();
     assert_eq!((monitor.interval, monitor.retries), (Millis::from_secs(60), 2));
 }
 

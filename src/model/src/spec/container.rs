@@ -6,7 +6,7 @@ use super::{
     health::HealthSpec,
     limits::ResourceLimits,
     mount::{FileMount, Mount, MountKind},
-    network_mode::NetworkMode,
+    network_mode::{NetworkAttachment, NetworkMode},
     port::PortSpec,
     security::Security,
 };
@@ -108,6 +108,17 @@ pub enum CommandLine {
 }
 
 impl ContainerSpec {
+    /// The project's networks that it joins, by their keys in the Compose file.
+    #[doc(hidden)]
+    pub fn attachments(&self) -> impl Iterator<Item = (&String, &NetworkAttachment)> {
+        let attachments = if let NetworkMode::Networks(attachments) = &self.network {
+            Some(attachments)
+        } else {
+            None
+        };
+        attachments.into_iter().flatten()
+    }
+
     /// Whether it uses the overlay network, which spans all nodes. `project_uses_overlay`: whether those of its project
     /// do.
     #[must_use]

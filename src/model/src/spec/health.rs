@@ -32,6 +32,19 @@ pub struct PrimaryCheck {
     pub retries: u32,
 }
 
+/// `x-fizz.monitor` of a service: a check whose failures are only reported. No decision about a container depends on it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Monitor {
+    /// The command.
+    pub test: HealthTest,
+    /// The time between the end of a test and the start of the next.
+    pub interval: Millis,
+    /// How long a test may take before it counts as failed.
+    pub timeout: Millis,
+    /// The number of consecutive failures after which the output is a problem.
+    pub retries: u32,
+}
+
 /// The test of a health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HealthTest {

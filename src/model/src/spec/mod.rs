@@ -5,7 +5,7 @@
 
 mod container;
 mod deploy;
-mod engine_networks;
+mod extension;
 mod auto_update;
 mod x_fizz;
 mod file_server;
@@ -21,6 +21,7 @@ mod placeholder;
 mod secret_reference;
 mod placement;
 mod port;
+mod released;
 mod resource;
 mod security;
 mod volume_backup;
@@ -36,9 +37,10 @@ pub use deploy::{
     Dependency, DependencyCondition, DeployMode, DeploySpec, FailureAction, REPLICAS_MAX,
     RestartCondition, RestartSpec, UpdateOrder, UpdateSpec,
 };
+pub use extension::{ExtendedProject, ExtendedService, ProjectExtension, ServiceExtension};
 pub use file_server::{FileProtocol, FileServer};
 pub use file_set::FileSetUse;
-pub use health::{HealthSpec, HealthTest, HttpCheck, PrimaryCheck, TcpCheck};
+pub use health::{HealthSpec, HealthTest, HttpCheck, Monitor, PrimaryCheck, TcpCheck};
 pub use http::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, RouteTls, ThirdPartyProxy};
 pub use http_filters::{Cors, ForwardAuth, RateLimit, Redirect, RouteFilters, StickyCookie};
 pub use identity::Identity;

@@ -52,6 +52,14 @@ pub struct NetworkAttachment {
     pub gateway_priority: Option<GatewayPriority>,
 }
 
+impl NetworkAttachment {
+    /// Its `ipv4_address` and its `ipv6_address`.
+    #[doc(hidden)]
+    pub fn fixed_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.ipv4.into_iter().chain(self.ipv6)
+    }
+}
+
 /// `gw_priority`: the network with the highest priority has the default gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GatewayPriority(pub i64);

@@ -180,7 +180,7 @@ impl ContainerAgent {
         let Some(address) = self.unused_address(store, Some(id), &[], now) else { return false };
         let Some(record) = store.state.container(id).cloned() else { return false };
         let specs = store.projects.specs_of(&record, &store.state);
-        let specs = specs.map(|(project, _, spec)| (networks_of(project, &spec), spec));
+        let specs = specs.map(|it| (networks_of(it.project, &it.container), it.container));
         let (networks, spec) = specs.unwrap_or_default();
         // The published ports are chosen once and stay when the address changes.
         let is_first_address = record.addresses.is_empty();
@@ -347,7 +347,7 @@ pub(super) fn uses_overlay_networks(store: &Store, record: &ContainerRecord) -> 
         && store
             .projects
             .specs_of(record, &store.state)
-            .is_some_and(|(project, _, spec)| !networks_of(project, &spec).is_empty())
+            .is_some_and(|specs| !networks_of(specs.project, &specs.container).is_empty())
 }
 
 /// The assignable host ports that no container has, if the container publishes a port without choosing one.

@@ -134,6 +134,7 @@ impl ContainerAgent {
             let service_view = ServiceView {
                 record,
                 spec,
+                extension: parsed.spec.extension.of(service),
                 is_global: spec.deploy.mode.is_global(),
                 uses_overlay,
                 writes_local_volumes: parsed

@@ -84,5 +84,5 @@ fn is_detached(store: &Store, id: ContainerId, observed: &ObservedContainer) -> 
         return false;
     }
     let specs = store.projects.specs_of(record, &store.state);
-    specs.is_some_and(|(project, _, spec)| observed.lacks_network(project, &spec))
+    specs.is_some_and(|specs| observed.lacks_network(specs.project, &specs.container))
 }

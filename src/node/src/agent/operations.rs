@@ -18,9 +18,10 @@ use super::{
     single_replicas::is_of_stopped_replica,
 };
 use crate::{
-    Activity, Effect, Launch, Now,
+    Activity, BaseLaunch, Effect, Launch, Now,
     data::replica_volumes::project_for_replica,
     deployments::{lookup::removal_of, replica_requests::is_restart_requested},
+    projects::ContainerSpecs,
     store::Store,
     trial_launch::{ImagePolicy, image_policy},
 };
@@ -127,7 +128,8 @@ impl ContainerAgent {
         no_start: bool,
     ) -> Option<Launch> {
         let record = store.state.container(id)?;
-        let (project, service, mut spec) = store.projects.specs_of(record, &store.state)?;
+        let ContainerSpecs { project, service, container: mut spec, extension } =
+            store.projects.specs_of(record, &store.state)?;
         identity_of(&store.state, record, service).apply(Arc::make_mut(&mut spec));
         let service_record = store.state.services().get(&record.service)?;
         // This node's other replicas with the same name. The new container replaces one of them. It never takes the
@@ -144,7 +146,7 @@ impl ContainerAgent {
         let replaced = same_name_containers.iter().find(|other| other.runtime_id.is_some());
         let ImagePolicy { pull, requires_exact_image } =
             image_policy(project, service, record.desired_image.as_ref());
-        Some(Launch {
+        let base = BaseLaunch {
             container: id,
             name: record.name.clone(),
             service: record.service.clone(),
@@ -153,7 +155,7 @@ impl ContainerAgent {
             one_off: record.one_off.is_some(),
             no_start,
             spec,
-            project: project_for_replica(project, record.slot),
+            project: project_for_replica(&project.base, record.slot),
             pull,
             image: record.desired_image.clone(),
             requires_exact_image,
@@ -164,7 +166,8 @@ impl ContainerAgent {
             keep_volumes: !service_record.renew_volumes,
             namespace_owners: self.namespace_owners_of(store, &record.service.project, service),
             links: self.links_of(store, &record.service.project, service),
-        })
+        };
+        Some(Launch { base, extension })
     }
 
     /// Records the progress of an operation.

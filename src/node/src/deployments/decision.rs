@@ -9,7 +9,7 @@ use fizz_cluster::state::{
 use fizz_compose::diff;
 use fizz_model::{
     ContentHash, Millis, ProjectName, ServiceKey, ServiceName,
-    spec::{ProjectSpec, ServiceSpec},
+    spec::{ExtendedProject, ProjectSpec, ServiceSpec},
 };
 use fizz_reconcile as reconcile;
 use serde_json::Value;
@@ -40,7 +40,7 @@ pub(crate) struct ServiceDecision {
 pub(crate) struct NewDeployment<'a> {
     pub(crate) model: &'a Value,
     /// The specs of the services that are applied.
-    pub(crate) spec: Option<&'a ProjectSpec>,
+    pub(crate) spec: Option<&'a ExtendedProject>,
     /// The parsed project, if all services are applied. It is only stored now and takes effect in later steps of the
     /// event loop, as a thousand services would take too long for one step.
     pub(crate) parsed: Option<ParsedProject>,
@@ -187,8 +187,8 @@ pub(crate) fn apply(
 
 /// How the dependents of replaced services restart. The update of a group may wait for long, so they keep running until
 /// it is done. `spec` is the new project, which may not be decoded yet.
-fn pace_of_dependents(spec: Option<&ProjectSpec>, replaced: &BTreeSet<ServiceName>) -> Pace {
-    let groups = spec.map(ProjectSpec::groups).unwrap_or_default();
+fn pace_of_dependents(spec: Option<&ExtendedProject>, replaced: &BTreeSet<ServiceName>) -> Pace {
+    let groups = spec.map(|project| project.groups()).unwrap_or_default();
     if groups.values().all(|services| services.is_disjoint(replaced)) {
         Pace::AtOnce
     } else {
@@ -210,8 +210,8 @@ fn prepare_undo(
         let rolled_back = applied.chain(removed.iter().map(|key| &key.service)).collect();
         return release_from_snapshots(store, name, &rolled_back, now);
     }
-    let deployed = store.projects.get(name).map(|parsed| Arc::clone(&parsed.spec));
-    if let Some(wanted) = deployment.spec.or(deployed.as_deref()) {
+    let deployed = store.projects.get(name).map(|parsed| parsed.spec.clone());
+    if let Some(wanted) = deployment.spec.or(deployed.as_ref()) {
         request_snapshots(store, wanted, changed_services(store, name, decisions), now);
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use fizz_cluster::state::{DesiredState, ServiceRecord, Stage, Template};
 use fizz_model::{
     ImageId, ServiceKey, ServiceName, TemplateHash,
-    spec::{ProjectSpec, ServiceSpec},
+    spec::{ExtendedProject, ProjectSpec, ServiceSpec},
 };
 use serde_json::Value;
 
@@ -74,7 +74,7 @@ const EARLIER_FILES_MAX: usize = 8;
 
 /// The model to deploy.
 struct Model<'a> {
-    project: &'a ProjectSpec,
+    project: &'a ExtendedProject,
     /// The definition of each service in the model.
     definitions: &'a BTreeMap<ServiceName, Definition>,
     /// For each pre-rollout job, the services that wait for it.
@@ -91,7 +91,8 @@ pub(crate) fn deploy(
         Some(parsed_compose) => Arc::clone(parsed_compose),
         None => Arc::new(ParsedCompose::parse(&request.model)?),
     };
-    let ParsedCompose { project, definitions, .. } = &*parsed_compose;
+    let project = &parsed_compose.extended_project();
+    let definitions = &parsed_compose.definitions;
     refresh_nodes(store, request);
     let name = project.name.clone();
     let current = store.state.deployments().get(&name).cloned();
@@ -102,7 +103,7 @@ pub(crate) fn deploy(
     let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
         || ((applies_all || current.is_none()) && can_use_overlay(store));
     let mut errors = deployment_errors(store, project, &selected, request, overlay);
-    errors.extend(monitor_errors(store, definitions));
+    errors.extend(monitor_errors(store, project));
     let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
     let mut decisions = decide_all(store, &model, &selected, request, overlay, now)?;
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);
@@ -266,7 +267,7 @@ fn compose_files(
 /// The reasons why the selected services cannot run in the cluster as it is.
 fn deployment_errors(
     store: &Store,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
     selected: &BTreeSet<ServiceName>,
     request: &DeployRequest,
     overlay: bool,
@@ -343,7 +344,9 @@ fn decide(
     }
     let current = store.state.services().get(&key);
     let base = base_hash(store, model, spec, definition, request);
-    let base = if overlay { definition::overlay_template_hash(base, spec) } else { base };
+    let extension = project.extension.of(service);
+    let base =
+        if overlay { definition::overlay_template_hash(base, spec, extension) } else { base };
     let replicas_in_file = definition::replica_count(spec.deploy.mode);
     // The rotation of a secret deploys the project again, and must not undo `fizz scale`.
     let default_replicas = if request.only_secrets

@@ -54,7 +54,7 @@ pub(super) fn route_errors(
         if let Err(error) = store.state.supports(required_feature(service)) {
             errors.push(route_error(project, service, error.to_string()));
         }
-        let deployed = store.projects.iter().map(|(_, parsed)| &parsed.spec);
+        let deployed = store.projects.iter().map(|(_, parsed)| &parsed.spec.base);
         let conflicts = route_conflicts(project, service, deployed).into_iter();
         let written = conflicts.filter(|(own, other, _)| own.source.or(other.source).is_none());
         errors.extend(written.map(|(_, _, error)| error));

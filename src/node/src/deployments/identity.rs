@@ -1,18 +1,20 @@
 //! Whether the cluster can give the replicas of a deployment their placeholders, their roles and their monitors.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use fizz_cluster::state::{EncodingVersion, FILE_SETS, Feature, IMAGE_UPDATES, PRIMARY_CHECKS};
-use fizz_compose::Monitor;
 use fizz_compose::secret_variables::{MALFORMED_REFERENCE, MEANT_AS_TEXT};
 use fizz_compose::suggest::did_you_mean;
 use fizz_model::{
-    ServiceKey, ServiceName,
-    spec::{FileSetUse, NetworkMode, Placeholder, ProjectSpec, SecretReference, ServiceSpec},
+    ServiceName,
+    spec::{
+        ExtendedProject, FileSetUse, NetworkMode, Placeholder, ProjectSpec, SecretReference,
+        ServiceSpec,
+    },
 };
 
 use super::overlay::overlay_unavailable_reason;
-use crate::{FieldError, projects::parsed_compose::Definition, store::Store};
+use crate::{FieldError, store::Store};
 
 /// `x-fizz.placeholders`, and volumes with the slot in their names.
 pub const PLACEHOLDERS: Feature = Feature {
@@ -43,7 +45,7 @@ const MONITORS: Feature =
 /// the nodes.
 pub(super) fn identity_errors(
     store: &Store,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
     overlay: bool,
 ) -> Vec<FieldError> {
     let too_old = store.state.supports(PLACEHOLDERS).err().map(|error| error.to_string());
@@ -86,14 +88,11 @@ pub(super) fn identity_errors(
 }
 
 /// The reasons why services cannot have their monitors.
-pub(super) fn monitor_errors(
-    store: &Store,
-    definitions: &BTreeMap<ServiceName, Definition>,
-) -> Vec<FieldError> {
+pub(super) fn monitor_errors(store: &Store, project: &ExtendedProject) -> Vec<FieldError> {
     let Err(unsupported) = store.state.supports(MONITORS) else { return vec![] };
     let mut errors = vec![];
-    for (name, definition) in definitions {
-        if Monitor::of_definition(&definition.text).is_some() {
+    for (name, extension) in &project.extension.services {
+        if extension.monitor.is_some() {
             let path = ["services", name.as_str(), "x-fizz", "monitor"];
             errors.push(FieldError::new(&path, unsupported.to_string()));
         }
@@ -104,10 +103,10 @@ pub(super) fn monitor_errors(
 /// The reason why a service cannot join its engine networks.
 fn engine_network_error(
     store: &Store,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
     spec: &ServiceSpec,
 ) -> Option<String> {
-    let mut networks = spec.container.engine_networks(project).peekable();
+    let mut networks = project.extension.of(&spec.name).engine_network_specs(project).peekable();
     networks.peek()?;
     if let Some(own) = networks.find(|network| !network.external) {
         return Some(format!(
@@ -121,15 +120,15 @@ fn engine_network_error(
 /// Warns about the engine networks that a rollback takes from these services, although its version has them as networks.
 pub(super) fn lost_network_warnings(
     store: &Store,
-    target: &ProjectSpec,
+    target: &ExtendedProject,
     services: &BTreeSet<ServiceName>,
 ) -> Vec<FieldError> {
+    let Some(deployed) = store.projects.get(&target.name) else { return vec![] };
     let mut warnings = vec![];
     for spec in target.services.values().filter(|spec| services.contains(&spec.name)) {
-        let key = ServiceKey { project: target.name.clone(), service: spec.name.clone() };
-        let Some(current) = store.projects.spec_of(&key) else { continue };
-        for (network, _) in spec.container.attachments().filter(|(_, it)| !it.is_in_engine()) {
-            if current.container.engine_network_keys().any(|joined| joined == network) {
+        let joined = &deployed.spec.extension.of(&spec.name).engine_networks;
+        for (network, _) in target.extension.of(&spec.name).mesh_attachments(&spec.container) {
+            if joined.contains(network) {
                 let message = "is a network of the mesh in this version, so the containers leave Docker's network; to join \
                     it again, list it in `x-fizz.engine_networks` and run `fizz up`";
                 let path = ["services", spec.name.as_str(), "networks", network];

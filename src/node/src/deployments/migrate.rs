@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{DesiredState, ServiceRecord, Template};
-use fizz_model::{ServiceKey, spec::ServiceSpec};
+use fizz_model::{ServiceKey, spec::ExtendedService};
 
 use super::{
     decision::{NewDeployment, ServiceDecision, apply},
@@ -51,8 +51,8 @@ pub(crate) fn migrate(
         preflight::refuse_errors(&conflicts(store, spec, &service_names, &scale.collect(), true))?;
     }
     let decisions = services.iter().filter_map(|(key, record)| {
-        let spec = spec.as_ref()?.services.get(&key.service)?;
-        Some(decide_migration(store, key, record, spec, now))
+        let service = spec.as_ref()?.service(&key.service)?;
+        Some(decide_migration(store, key, record, &service, now))
     });
     let mut decisions: Vec<ServiceDecision> = decisions.collect();
     if let Some(spec) = &spec {
@@ -67,7 +67,7 @@ pub(crate) fn migrate(
     };
     let new_deployment = NewDeployment {
         model: &deployment.model.parse().unwrap_or_default(),
-        spec: spec.as_deref(),
+        spec: spec.as_ref(),
         parsed: None,
         working_dir: &deployment.working_dir,
         files: &deployment.files,
@@ -86,13 +86,17 @@ fn decide_migration(
     store: &Store,
     key: &ServiceKey,
     current: &ServiceRecord,
-    spec: &ServiceSpec,
+    service: &ExtendedService,
     now: Now,
 ) -> ServiceDecision {
+    let ExtendedService { base: spec, extension } = service;
     let is_job = spec.deploy.mode.is_job();
     let template = &current.template;
-    let hash =
-        if is_job { template.hash } else { definition::overlay_template_hash(template.hash, spec) };
+    let hash = if is_job {
+        template.hash
+    } else {
+        definition::overlay_template_hash(template.hash, spec, extension)
+    };
     let template = Template { hash, ..template.clone() };
     let mut decision = decide_rollback(store, key, &template, spec, now);
     decision.record.desired_state = current.desired_state;

@@ -1,7 +1,10 @@
 //! Whether a deployment can have overlay networks, which need the mesh between all nodes.
 
 use fizz_cluster::state::{ContainerRecord, Template};
-use fizz_model::{ServiceKey, TemplateHash, spec::ServiceSpec};
+use fizz_model::{
+    ServiceKey, TemplateHash,
+    spec::{ServiceExtension, ServiceSpec},
+};
 
 use crate::{
     host::overlay::AddressAllocator, projects::definition::overlay_template_hash, store::Store,
@@ -35,6 +38,7 @@ pub(super) fn hash_for_rollback(
     key: &ServiceKey,
     template: &Template,
     spec: &ServiceSpec,
+    extension: &ServiceExtension,
 ) -> TemplateHash {
     let may_have_moved = store.state.uses_overlay(&key.project) && !spec.deploy.mode.is_job();
     if !may_have_moved {
@@ -43,7 +47,7 @@ pub(super) fn hash_for_rollback(
     let Some(allocator) = &store.host.address_allocator else {
         return template.hash;
     };
-    let moved = overlay_template_hash(template.hash, spec);
+    let moved = overlay_template_hash(template.hash, spec, extension);
     let has_bridged_container = |hash: TemplateHash| {
         let mut created = store.containers.of_service(key).filter(|it| it.runtime_id.is_some());
         created.any(|it| {

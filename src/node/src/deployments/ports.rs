@@ -181,7 +181,7 @@ fn is_of_other_project(store: &Store, project: &ProjectSpec, service: &ServiceKe
 fn published_ports<'a>(store: &'a Store, project: &'a ProjectSpec) -> Vec<ClusterPort<'a>> {
     let deployments = store.state.deployments().iter().filter(|(_, deployment)| deployment.overlay);
     let others = deployments.filter(|(name, _)| **name != project.name);
-    let others = others.filter_map(|(name, _)| Some(&store.projects.get(name)?.spec));
+    let others = others.filter_map(|(name, _)| Some(&store.projects.get(name)?.spec.base));
     let projects = std::iter::once(project).chain(others.map(AsRef::as_ref));
     let services = projects
         .flat_map(|project| project.services.values().map(move |service| (project, service)));

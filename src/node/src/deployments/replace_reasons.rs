@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fizz_cluster::state::{ServiceRecord, Template};
 use fizz_model::{
     ImageId, ServiceKey, ServiceName,
-    spec::{FileMount, ProjectSpec, ServiceSpec},
+    spec::{ExtendedProject, FileMount, ProjectSpec, ServiceSpec},
 };
 
 use super::{
@@ -18,7 +18,7 @@ use crate::{PlannedAction, ReplaceReason, projects::definition, store::Store};
 /// its networks will span the nodes.
 pub(super) fn explain_replacements(
     store: &Store,
-    project: &ProjectSpec,
+    project: &ExtendedProject,
     overlay: bool,
     decisions: &mut [ServiceDecision],
 ) {
@@ -43,7 +43,8 @@ pub(super) fn explain_replacements(
             Vec::from_iter(images.map(|(before, after)| ReplaceReason::Image { before, after }));
         if before.hash != after.hash {
             // A job keeps its hash when its project's networks change, and gets the new one with the next deployment.
-            let overlay_hash = definition::overlay_template_hash(before.hash, spec);
+            let extension = project.extension.of(&key.service);
+            let overlay_hash = definition::overlay_template_hash(before.hash, spec, extension);
             let changes_networks =
                 overlay_hash == after.hash || (gains_overlay && overlay_hash != before.hash);
             reasons.extend(changes_networks.then_some(ReplaceReason::Network));

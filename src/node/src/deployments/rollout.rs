@@ -148,7 +148,8 @@ pub(crate) fn roll_back(
         if let Some(spec) = selected_spec(request, &target_spec, service) {
             let key = ServiceKey { project: name.clone(), service: service.clone() };
             let template = definition::save_top_level_entries(template, &target_model, &mut model);
-            let hash = hash_for_rollback(store, &key, &template, spec);
+            let extension = target_spec.extension.of(service);
+            let hash = hash_for_rollback(store, &key, &template, spec, extension);
             let template = Template { hash, ..template };
             decisions.push(decide_rollback(store, &key, &template, spec, now));
         }

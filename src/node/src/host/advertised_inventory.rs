@@ -28,7 +28,7 @@ pub struct NodeInventory {
     pub network_mounts: BTreeSet<String>,
     /// The container names and host ports that other programs use. Only those that a service needs are advertised.
     pub taken_ports_and_names: BTreeSet<TakenPortOrName>,
-    /// The devices such as GPUs, and Compose's `generic_resources`.
+    /// The devices such as GPUs, Compose's `generic_resources`, and the networks of the container engine.
     pub devices: NodeDevices,
 }
 

@@ -2,10 +2,16 @@
 //! *specs*, its typed form. Also derives container names, replica counts and template hashes.
 
 use fizz_cluster::state::Template;
-use fizz_compose::{decode, json, problem::Problems, support, tree::Node};
+use fizz_compose::{
+    decode::{self, DecodeMode},
+    json,
+    problem::Problems,
+    support,
+    tree::Node,
+};
 use fizz_model::{
     ContainerName, InvalidName, ServiceKey, ServiceName, Slot, TemplateHash,
-    spec::{DeployMode, NetworkMode, ProjectSpec, REPLICAS_MAX, ServiceSpec},
+    spec::{DeployMode, ExtendedProject, NetworkMode, REPLICAS_MAX, ServiceExtension, ServiceSpec},
 };
 use serde_json::{Map, Value};
 
@@ -102,7 +108,7 @@ fn apply_referenced_definitions(model: &mut Value, referenced: Option<&str>) {
 pub(super) fn decode_without_services(
     model: &str,
     referenced: Option<&str>,
-) -> Result<ProjectSpec, Refusal> {
+) -> Result<ExtendedProject, Refusal> {
     let mut model: Value = model.parse().map_err(invalid_json)?;
     apply_referenced_definitions(&mut model, referenced);
     decode_with_services(model, std::iter::empty())
@@ -117,14 +123,14 @@ fn invalid_json(error: serde_json::Error) -> Refusal {
 pub(crate) fn decode_deployment<'a>(
     model: &str,
     services: impl Iterator<Item = (ServiceName, &'a str)>,
-) -> Result<ProjectSpec, Refusal> {
+) -> Result<ExtendedProject, Refusal> {
     decode_with_services(model.parse().map_err(invalid_json)?, services)
 }
 
 fn decode_with_services<'a>(
     mut model: Value,
     services: impl Iterator<Item = (ServiceName, &'a str)>,
-) -> Result<ProjectSpec, Refusal> {
+) -> Result<ExtendedProject, Refusal> {
     let mut definitions = Map::new();
     for (name, definition) in services {
         definitions
@@ -133,21 +139,23 @@ fn decode_with_services<'a>(
     if let Some(model) = model.as_object_mut() {
         model.insert("services".to_owned(), Value::Object(definitions));
     }
-    decode_with(&model, decode::stored_project)
+    decode_with(&model, |root, problems| {
+        decode::extended_project(root, problems, DecodeMode::Stored)
+    })
 }
 
 /// Decodes a model into specs. The error lists all its problems.
-pub(crate) fn decode_project(model: &Value) -> Result<ProjectSpec, Refusal> {
+pub(crate) fn decode_project(model: &Value) -> Result<ExtendedProject, Refusal> {
     decode_with(model, |root, problems| {
         support::check_init_containers(root, problems);
-        decode::project(root, problems)
+        decode::extended_project(root, problems, DecodeMode::Complete)
     })
 }
 
 fn decode_with(
     model: &Value,
-    decode: fn(&Node, &mut Problems) -> Option<ProjectSpec>,
-) -> Result<ProjectSpec, Refusal> {
+    decode: fn(&Node, &mut Problems) -> Option<ExtendedProject>,
+) -> Result<ExtendedProject, Refusal> {
     let mut problems = Problems::default();
     match decode(&json::to_tree(model), &mut problems) {
         Some(project) if !problems.has_errors() => Ok(project),
@@ -219,12 +227,16 @@ pub(crate) fn forced_template_hash(base: TemplateHash, nonce: u64) -> TemplateHa
 }
 
 /// The template hash of a service with overlay networks, from the hash of the same definition with local networks.
-pub(crate) fn overlay_template_hash(base: TemplateHash, spec: &ServiceSpec) -> TemplateHash {
+pub(crate) fn overlay_template_hash(
+    base: TemplateHash,
+    spec: &ServiceSpec,
+    extension: &ServiceExtension,
+) -> TemplateHash {
     match &spec.container.network {
         NetworkMode::Networks(_) => {
             let mut hash = base.0 ^ 0x6f76_6572_6c61_7900_0000_0000_0000_0000;
             // Engine networks make no difference to a container outside the mesh, so the base hash leaves them out.
-            let keys: Vec<&String> = spec.container.engine_network_keys().collect();
+            let keys = &extension.engine_networks;
             if !keys.is_empty() {
                 let networks = serde_json::json!({"engine_networks": keys});
                 hash ^= fizz_compose::diff::template_hash(&networks, std::iter::empty()).0;

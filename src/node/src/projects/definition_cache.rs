@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use fizz_cluster::state::{ClusterState, DeploymentRecord, Template};
 use fizz_model::{
     ProjectName, ServiceName,
-    spec::{ProjectSpec, ServiceSpec},
+    spec::{ExtendedProject, ExtendedService, ProjectSpec},
 };
 
 use super::definition;
@@ -25,7 +25,7 @@ pub(crate) struct DefinitionCache {
     /// The deployment's stored model, which has no services.
     model: Arc<str>,
     /// The spec of the project without its services.
-    project_without_services: Arc<ProjectSpec>,
+    project_without_services: ExtendedProject,
     services: BTreeMap<ServiceName, Vec<Definition>>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct DefinitionCache {
 struct Definition {
     text: Arc<str>,
     /// The decoded definition; `None` if it cannot be read.
-    spec: Option<Arc<ServiceSpec>>,
+    spec: Option<ExtendedService>,
 }
 
 impl DefinitionCache {
@@ -49,8 +49,7 @@ impl DefinitionCache {
             if previous.model == *model {
                 return Ok(previous);
             }
-            let project_without_services =
-                Arc::new(definition::decode_without_services(model, None)?);
+            let project_without_services = definition::decode_without_services(model, None)?;
             // A definition cannot be read if the model no longer declares a network or volume that it refers to.
             let services =
                 if declares_all_of(&project_without_services, &previous.project_without_services) {
@@ -60,7 +59,7 @@ impl DefinitionCache {
                 };
             return Ok(Self { model: model.clone(), project_without_services, services });
         }
-        let project_without_services = Arc::new(definition::decode_without_services(model, None)?);
+        let project_without_services = definition::decode_without_services(model, None)?;
         Ok(Self { model: model.clone(), project_without_services, services: BTreeMap::new() })
     }
 
@@ -69,24 +68,19 @@ impl DefinitionCache {
         &mut self,
         state: &ClusterState,
         name: &ProjectName,
-        project: &ProjectSpec,
+        project: &ExtendedProject,
         is_in_request: impl Fn(&ServiceName) -> bool,
     ) {
         for (key, record) in state.services_of(name).filter(|(key, _)| is_in_request(&key.service))
         {
-            if let Some(spec) = project.services.get(&key.service) {
-                self.add(&key.service, &record.template.definition, Some(spec.clone()));
+            if let Some(spec) = project.service(&key.service) {
+                self.add(&key.service, &record.template.definition, Some(spec));
             }
         }
     }
 
     /// Adds a decoded definition.
-    fn add(
-        &mut self,
-        service: &ServiceName,
-        definition: &Arc<str>,
-        spec: Option<Arc<ServiceSpec>>,
-    ) {
+    fn add(&mut self, service: &ServiceName, definition: &Arc<str>, spec: Option<ExtendedService>) {
         let definitions = self.services.entry(service.clone()).or_default();
         match definitions.iter_mut().find(|entry| entry.text == *definition) {
             Some(entry) => entry.spec = entry.spec.take().or(spec),
@@ -147,10 +141,9 @@ impl DefinitionCache {
 
     fn decode(&mut self, definitions: &[(ServiceName, Arc<str>)]) -> Result<(), Refusal> {
         let services = definitions.iter().map(|(name, definition)| (name.clone(), &**definition));
-        let mut project = definition::decode_deployment(&self.model, services)?;
+        let project = definition::decode_deployment(&self.model, services)?;
         for (name, definition) in definitions {
-            let spec = project.services.remove(name);
-            self.add(name, definition, spec);
+            self.add(name, definition, project.service(name));
         }
         Ok(())
     }
@@ -176,7 +169,7 @@ impl DefinitionCache {
     }
 
     /// The spec of the project without its services.
-    pub(super) fn project_without_services(&self) -> &Arc<ProjectSpec> {
+    pub(super) fn project_without_services(&self) -> &ExtendedProject {
         &self.project_without_services
     }
 
@@ -185,7 +178,7 @@ impl DefinitionCache {
         &self,
         service: &ServiceName,
         template: &Template,
-    ) -> Option<&Arc<ServiceSpec>> {
+    ) -> Option<&ExtendedService> {
         self.find(service, &template.definition)?.spec.as_ref()
     }
 

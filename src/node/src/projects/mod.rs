@@ -16,7 +16,10 @@ use std::{
 use fizz_cluster::state::{ClusterState, ContainerRecord};
 use fizz_model::{
     ProjectName, ServiceKey, ServiceName, TemplateHash,
-    spec::{ContainerSpec, DependencyCondition, ProjectSpec, ServiceSpec},
+    spec::{
+        ContainerSpec, DependencyCondition, ExtendedProject, ExtendedService, ProjectSpec,
+        ServiceExtension, ServiceSpec,
+    },
 };
 use fizz_reconcile as reconcile;
 use fizz_scheduler::{
@@ -44,6 +47,16 @@ pub(super) struct Projects {
     placements: BTreeMap<ProjectName, Placements>,
     /// The projects with singletons.
     singletons: BTreeSet<ProjectName>,
+}
+
+/// The specs from which a container is made.
+pub(super) struct ContainerSpecs<'a> {
+    pub(super) project: &'a ExtendedProject,
+    pub(super) service: &'a ServiceSpec,
+    /// That of the service, unless it is a container of `fizz run`, which has a definition of its own.
+    pub(super) container: Arc<ContainerSpec>,
+    /// The extension of the definition that `container` is from.
+    pub(super) extension: Arc<ServiceExtension>,
 }
 
 /// The result of decoding a deployment.
@@ -128,7 +141,7 @@ impl Projects {
             }
         };
         let parsed = self.parsed.remove(name);
-        let spec_before = parsed.as_ref().map(|parsed| parsed.spec.clone());
+        let spec_before = parsed.as_ref().map(|parsed| parsed.spec.base.clone());
         if let Some(mut definitions) = definitions {
             definitions.drop_unused(state, name);
             let deployed = planned.and_then(|planned| planned.into_deployed(state, name));
@@ -136,7 +149,7 @@ impl Projects {
             self.parsed.extend(parsed.map(|parsed| (name.clone(), parsed)));
             self.definitions.insert(name.clone(), definitions);
         }
-        let spec_after = self.parsed.get(name).map(|parsed| &parsed.spec);
+        let spec_after = self.parsed.get(name).map(|parsed| &parsed.spec.base);
         if spec_before.as_ref().zip(spec_after).is_some_and(|(a, b)| Arc::ptr_eq(a, b)) {
             return Decoding::Unchanged;
         }
@@ -149,7 +162,7 @@ impl Projects {
         &mut self,
         state: &ClusterState,
         name: &ProjectName,
-        project: &ProjectSpec,
+        project: &ExtendedProject,
         services: &BTreeSet<ServiceName>,
     ) {
         let Some(deployment) = state.deployments().get(name) else { return };
@@ -246,20 +259,21 @@ impl Projects {
         Some(self.parsed.get(&key.project)?.specs_of_template(&key.service, template_hash)?.1)
     }
 
-    /// The specs from which a container is made: of its project, of its service, and of the container itself.
+    /// The specs from which a container is made.
     pub(super) fn specs_of(
         &self,
         record: &ContainerRecord,
         state: &ClusterState,
-    ) -> Option<(&Arc<ProjectSpec>, &ServiceSpec, Arc<ContainerSpec>)> {
+    ) -> Option<ContainerSpecs<'_>> {
         let parsed = self.parsed.get(&record.service.project)?;
         let (project, service) =
             parsed.specs_of_template(&record.service.service, record.template_hash)?;
-        let spec = match &record.one_off {
+        let own = match &record.one_off {
             Some(one_off) => one_off_spec(state, &record.service, &one_off.definition)?,
-            None => Arc::new(service.container.clone()),
+            None => project.service(&record.service.service)?,
         };
-        Some((project, service, spec))
+        let container = Arc::new(own.base.container.clone());
+        Some(ContainerSpecs { project, service, container, extension: own.extension })
     }
 
     /// The bind-mounted host paths with the data of a service's containers with this template hash.
@@ -421,9 +435,9 @@ fn one_off_spec(
     state: &ClusterState,
     key: &ServiceKey,
     definition: &str,
-) -> Option<Arc<ContainerSpec>> {
+) -> Option<ExtendedService> {
     let deployment = state.deployments().get(&key.project)?;
     let services = [(key.service.clone(), definition)];
     let project = definition::decode_deployment(&deployment.model, services.into_iter()).ok()?;
-    project.services.get(&key.service).map(|service| Arc::new(service.container.clone()))
+    project.service(&key.service)
 }

@@ -6,7 +6,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_compose::{diff::DefinitionHasher, init};
 use fizz_model::{
-    ClusterImage, ImageId, ServiceKey, ServiceName, Slot, TemplateHash, spec::ProjectSpec,
+    ClusterImage, ImageId, ServiceKey, ServiceName, Slot, TemplateHash,
+    spec::{ExtendedProject, ProjectExtension, ProjectSpec},
 };
 use serde_json::Value;
 
@@ -18,6 +19,8 @@ use crate::Refusal;
 pub struct ParsedCompose {
     /// The specs that the model decodes to.
     pub project: Arc<ProjectSpec>,
+    /// The keys of the model that have no field in the specs.
+    extension: Arc<ProjectExtension>,
     /// The model without its services.
     pub(crate) model_without_services: Value,
     pub(crate) definitions: BTreeMap<ServiceName, Definition>,
@@ -45,7 +48,7 @@ impl ParsedCompose {
         let model_without_services = definition::without_services(model);
         let with_jobs = init::with_jobs(model);
         let model = with_jobs.as_ref().unwrap_or(model);
-        let project = Arc::new(definition::decode_project(model)?);
+        let project = definition::decode_project(model)?;
         let definitions = model.get("services").and_then(Value::as_object);
         let definitions = definitions.into_iter().flatten().filter_map(|(name, value)| {
             let service = name.parse::<ServiceName>().ok()?;
@@ -54,11 +57,18 @@ impl ParsedCompose {
         let definitions = definitions.collect();
         let has_local_images = project.services.values().any(|service| service.needs_local_image());
         let parsed_projects = (!has_local_images).then(|| {
-            [false, true].map(|overlay| {
-                ParsedProject::from_spec(Arc::clone(&project), &BTreeMap::new(), overlay)
-            })
+            [false, true]
+                .map(|overlay| ParsedProject::from_spec(project.clone(), &BTreeMap::new(), overlay))
         });
-        Ok(Self { project, model_without_services, definitions, parsed_projects })
+        let ExtendedProject { base: project, extension } = project;
+        Ok(Self { project, extension, model_without_services, definitions, parsed_projects })
+    }
+
+    /// The specs with their extension.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn extended_project(&self) -> ExtendedProject {
+        ExtendedProject { base: Arc::clone(&self.project), extension: Arc::clone(&self.extension) }
     }
 
     /// The parsed project. `images` are the images that its services are pinned to.
@@ -71,7 +81,7 @@ impl ParsedCompose {
         if !has_cluster_images && let Some(projects) = &self.parsed_projects {
             projects[usize::from(overlay)].clone()
         } else {
-            ParsedProject::from_spec(Arc::clone(&self.project), images, overlay)
+            ParsedProject::from_spec(self.extended_project(), images, overlay)
         }
     }
 }

@@ -11,7 +11,10 @@ use std::{
 use fizz_cluster::state::{ClusterState, DeploymentRecord, Template};
 use fizz_model::{
     ClusterImage, GroupName, ImageId, ProjectName, ServiceKey, ServiceName, TemplateHash,
-    spec::{NetworkMode, NetworkPartitionMode, ProjectSpec, ServiceSpec},
+    spec::{
+        ExtendedProject, NetworkMode, NetworkPartitionMode, ProjectSpec, ServiceExtension,
+        ServiceSpec,
+    },
 };
 use fizz_reconcile as reconcile;
 use fizz_scheduler::{self as scheduler, PlacementRules, ServiceRelations};
@@ -27,7 +30,7 @@ use super::{
 #[derive(Clone, Debug)]
 pub(crate) struct ParsedProject {
     /// The specs of the deployment.
-    pub(crate) spec: Arc<ProjectSpec>,
+    pub(crate) spec: ExtendedProject,
     /// The templates that differ from the deployment: the previous template of a service during a rollout, or one with
     /// configs, secrets, networks or volumes of an earlier deployment.
     other_templates: BTreeMap<(ServiceName, TemplateHash), OtherTemplate>,
@@ -59,7 +62,7 @@ struct OtherTemplate {
     definition: Arc<str>,
     old_resource_definitions: Option<Arc<str>>,
     /// A project with only this service, made from the template.
-    project: Arc<ProjectSpec>,
+    project: ExtendedProject,
 }
 
 /// The inputs from which a deployment's specs and rules are computed.
@@ -105,13 +108,9 @@ impl ParsedProject {
             return Some(Self { other_templates, renames, ..previous });
         }
         let templates = &inputs.templates;
-        let specs = templates.iter().filter_map(|(name, template)| {
-            Some((name.clone(), definitions.spec(name, template)?.clone()))
-        });
-        let spec = ProjectSpec {
-            services: specs.collect(),
-            ..(**definitions.project_without_services()).clone()
-        };
+        let specs =
+            templates.iter().filter_map(|(name, template)| definitions.spec(name, template));
+        let spec = definitions.project_without_services().with_services(specs);
         let local_image_services = local_image_services(&spec, |service| {
             templates.get(service).and_then(|template| template.image.as_ref())
         });
@@ -134,13 +133,13 @@ impl ParsedProject {
             Some((name.clone(), rules?))
         });
         let rules = rules.collect();
-        let parsed = Self::new(Arc::new(spec), rules, local_image_services, deployment.overlay);
+        let parsed = Self::new(spec, rules, local_image_services, deployment.overlay);
         Some(Self { other_templates, renames, inputs, ..parsed })
     }
 
     /// Parses the specs of a planned deployment. `images` are the images that its services are pinned to.
     pub(super) fn from_spec(
-        spec: Arc<ProjectSpec>,
+        spec: ExtendedProject,
         images: &BTreeMap<&ServiceName, &ImageId>,
         overlay: bool,
     ) -> Self {
@@ -155,12 +154,12 @@ impl ParsedProject {
             Some((name.clone(), rules(&spec, &relations, name, image, overlay)?))
         });
         let rules = rules.collect();
-        let parsed = Self::new(Arc::clone(&spec), rules, local_image_services, overlay);
+        let parsed = Self::new(spec, rules, local_image_services, overlay);
         Self { inputs: ParseInputs { overlay, ..ParseInputs::default() }, ..parsed }
     }
 
     fn new(
-        spec: Arc<ProjectSpec>,
+        spec: ExtendedProject,
         rules: BTreeMap<ServiceName, PlacementRules>,
         local_image_services: BTreeSet<ServiceName>,
         overlay: bool,
@@ -294,7 +293,7 @@ impl ParsedProject {
         &self,
         service: &ServiceName,
         template_hash: TemplateHash,
-    ) -> Option<(&Arc<ProjectSpec>, &ServiceSpec)> {
+    ) -> Option<(&ExtendedProject, &ServiceSpec)> {
         let other_template = self.other_templates.get(&(service.clone(), template_hash));
         let project = other_template.map_or(&self.spec, |other_template| &other_template.project);
         Some((project, project.services.get(service)?))
@@ -312,6 +311,20 @@ impl ParsedProject {
                 .filter(|spec| !spec.x_fizz.http.is_empty())?;
             let key = ServiceKey { project: self.spec.name.clone(), service: service.clone() };
             Some(((key, *hash), Arc::clone(spec)))
+        })
+    }
+
+    /// The extensions of the other templates that differ from those of the deployment.
+    pub(crate) fn old_extensions(
+        &self,
+    ) -> impl Iterator<Item = ((ServiceKey, TemplateHash), Arc<ServiceExtension>)> {
+        self.other_templates.iter().filter_map(|((service, hash), template)| {
+            let extension = template.project.extension.services.get(service)?;
+            if **extension == *self.spec.extension.of(service) {
+                return None;
+            }
+            let key = ServiceKey { project: self.spec.name.clone(), service: service.clone() };
+            Some(((key, *hash), Arc::clone(extension)))
         })
     }
 
@@ -382,7 +395,8 @@ fn other_templates(
             .map(move |template| (&key.service, template))
     });
     // Many templates have the same referenced definitions, so each is decoded once.
-    let mut projects_without_services: BTreeMap<&Arc<str>, Option<ProjectSpec>> = BTreeMap::new();
+    let mut projects_without_services: BTreeMap<&Arc<str>, Option<ExtendedProject>> =
+        BTreeMap::new();
     let mut other_templates = BTreeMap::new();
     for (service, template) in templates {
         let key = (service.clone(), template.hash);
@@ -396,7 +410,7 @@ fn other_templates(
         }
         let Some(spec) = definitions.spec(service, template) else { continue };
         let project_without_services = match &template.old_resource_definitions {
-            None => Some(&**definitions.project_without_services()),
+            None => Some(definitions.project_without_services()),
             Some(referenced) => projects_without_services
                 .entry(referenced)
                 .or_insert_with(|| {
@@ -405,8 +419,7 @@ fn other_templates(
                 .as_ref(),
         };
         let Some(project_without_services) = project_without_services else { continue };
-        let services = [(service.clone(), spec.clone())].into();
-        let project = Arc::new(ProjectSpec { services, ..project_without_services.clone() });
+        let project = project_without_services.with_services([spec]);
         let definition = template.definition.clone();
         let old_resource_definitions = template.old_resource_definitions.clone();
         other_templates
@@ -464,7 +477,7 @@ impl DisjointSets {
 }
 
 fn rules(
-    project: &ProjectSpec,
+    project: &ExtendedProject,
     relations: &ServiceRelations,
     service: &ServiceName,
     image: Option<&ImageId>,
@@ -472,11 +485,12 @@ fn rules(
 ) -> Option<PlacementRules> {
     let spec = project.services.get(service)?;
     let rules = PlacementRules::from_spec_and_relations(spec, project, relations)
+        .with_extension(project.extension.of(service), project, overlay)
         .with_image(image.and_then(scheduler::local_image_key))
         .with_architectures(
             &image.and_then(ClusterImage::from_image_id).unwrap_or_default().architectures,
         );
-    Some(if overlay { rules.with_overlay(spec).with_engine_networks(spec, project) } else { rules })
+    Some(if overlay { rules.with_overlay(spec) } else { rules })
 }
 
 /// Whether only some nodes can run an image: those that have it, or those of its architecture.

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use fizz_model::{ProjectName, ServiceName, spec::ProjectSpec};
+use fizz_model::{ProjectName, ServiceName, spec::ExtendedProject};
 
 use super::Store;
 use crate::{
@@ -61,7 +61,7 @@ impl Store {
     pub(crate) fn reparse_with_specs(
         &mut self,
         name: &ProjectName,
-        known: Option<&ProjectSpec>,
+        known: Option<&ExtendedProject>,
         services: &BTreeSet<ServiceName>,
     ) {
         if self.rehearsed.is_none()

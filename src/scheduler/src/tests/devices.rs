@@ -1,6 +1,9 @@
 //! Devices and generic resources in placement, and the choice of a container's devices.
 
-use fizz_model::{Device, NVIDIA_GPU};
+use fizz_model::{
+    Device, NVIDIA_GPU,
+    spec::{NetworkSpec, ServiceExtension},
+};
 use serde_json::{Value, json};
 
 use super::harness::{Harness, project};
@@ -37,6 +40,32 @@ fn published_devices_round_trip() {
     let node = NodeDevices { generic: [("a=b".to_owned(), 3)].into(), ..gpus(2) };
     let resources = node.to_resources().chain(["data".to_owned(), "/device/a=b".to_owned()]);
     assert_eq!(NodeDevices::from_resources(&resources.collect()), node);
+}
+
+#[test]
+fn an_engine_network_is_advertised_as_before_and_is_no_device() {
+    let node = NodeDevices { engine_networks: ["proxy".to_owned()].into(), ..gpus(1) };
+    let resources: Vec<String> = node.to_resources().collect();
+    assert_eq!(resources, ["device/nvidia.com/gpu=0,GPU-0", "device/fizz.internal/network=proxy"]);
+    assert!(resources.iter().all(|resource| NodeDevices::is_resource(resource)));
+    assert_eq!(NodeDevices::from_resources(&resources.into_iter().collect()), node);
+}
+
+#[test]
+fn in_the_mesh_a_replica_runs_only_where_its_engine_network_is() {
+    let services = json!({"web": {"deploy": {"replicas": 2}}});
+    let mut harness = cluster(&[0, 0], &services);
+    harness.node(2).local_resources.insert("device/fizz.internal/network=edge".to_owned());
+    let mut project = project(&services, &json!({}));
+    let network = NetworkSpec { name: "edge".to_owned(), ..NetworkSpec::default() };
+    project.networks.insert("proxy".to_owned(), network);
+    let engine_networks = ["proxy".to_owned()].into();
+    let extension = ServiceExtension { engine_networks, ..ServiceExtension::default() };
+    let rules = harness.service("web").rules.clone();
+    assert_eq!(rules.clone().with_extension(&extension, &project, false), rules);
+    harness.service("web").rules = rules.with_extension(&extension, &project, true);
+    assert_eq!(harness.nodes_of("web"), [2, 2]);
+    assert_eq!(harness.rejections("web", 1), "its Docker has no network `edge`");
 }
 
 #[test]

@@ -197,9 +197,10 @@ impl ExecutorState {
     }
 
     async fn ensure_networks(&self, launch: &Launch) -> Result<(), Failure> {
-        let attachments = launch.spec.attachments();
-        for (key, _) in attachments.filter(|(_, it)| launch.address.is_none() || it.is_in_engine())
-        {
+        for (key, _) in launch.spec.attachments() {
+            if launch.address.is_some() && !launch.extension.engine_networks.contains(key) {
+                continue;
+            }
             let spec = request::find_network(launch, key)?;
             let _guard = self.resource_locks.lock(format!("network {}", spec.name)).await;
             let labels = self.labels(launch, key);
@@ -376,8 +377,8 @@ mod tests {
 
     /// Whether a pending container is still created, and whether it is started, after this request.
     fn is_created_and_started_after(request: Request, one_off: bool) -> (bool, bool) {
-        let (mut node, launch) = node_with_pending_launch();
-        let launch = Launch { one_off, ..launch };
+        let (mut node, mut launch) = node_with_pending_launch();
+        launch.base.one_off = one_off;
         let before = node.view();
         assert!(should_exist(&before, &launch) && should_run(&before, &launch));
         drop(node.handle(Event::Requested(RequestId(2), request), NOW));

@@ -59,6 +59,7 @@ fn resolve_networks(launch: &Launch) -> Result<Vec<ResolvedNetwork>, Failure> {
     let mut resolved = Vec::new();
     for (key, attachment) in networks {
         let mut attachment = attachment.clone();
+        // The decoder's mark for the library's released methods is no option of a driver.
         attachment.set_in_engine(false);
         let service = launch.service.service.to_string();
         if !launch.one_off && !attachment.aliases.contains(&service) {
@@ -127,7 +128,7 @@ mod tests {
     fn launch(spec: ContainerSpec) -> Launch {
         let network = |name: &str| NetworkSpec { name: name.to_owned(), ..NetworkSpec::default() };
         let volume = VolumeSpec { name: "shop_data".to_owned(), ..VolumeSpec::default() };
-        Launch {
+        let base = fizz_node::BaseLaunch {
             container: ContainerId(7),
             name: "shop-web-1".parse().unwrap(),
             service: ServiceKey {
@@ -164,7 +165,8 @@ mod tests {
                 ("db".parse().unwrap(), "a".to_owned()),
                 ("db".parse().unwrap(), "b".to_owned()),
             ],
-        }
+        };
+        Launch { base, extension: Arc::default() }
     }
 
     fn spec_with_networks(priorities: &[(&str, i64)]) -> ContainerSpec {
@@ -194,7 +196,8 @@ mod tests {
 
     #[test]
     fn a_one_off_container_does_not_have_its_services_name_as_alias() {
-        let launch = Launch { one_off: true, ..launch(spec_with_networks(&[("back", 0)])) };
+        let mut launch = launch(spec_with_networks(&[("back", 0)]));
+        launch.base.one_off = true;
         let request = container_request(NodeId(1), &launch, vec![]).unwrap();
         assert!(request.networks[0].attachment.aliases.is_empty());
     }

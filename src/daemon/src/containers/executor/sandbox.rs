@@ -113,7 +113,7 @@ impl ExecutorState {
         }
         let Some(desired) = self.desired_sandbox(launch).await? else { return Ok(()) };
         let DesiredSandbox { request, address, link, mesh } = desired;
-        if launch.spec.has_fixed_engine_address() {
+        if launch.extension.has_fixed_engine_address(&launch.spec) {
             self.take_addresses_of_predecessors(launch).await?;
         }
         let namespace =
@@ -225,7 +225,7 @@ impl ExecutorState {
             *address = self.host_gateway().await?;
         }
         // Programs may resolve their own host name, which no DNS server knows. On its own networks the engine adds it.
-        let has_mesh_network = spec.attachments().any(|(_, it)| !it.is_in_engine());
+        let has_mesh_network = launch.extension.mesh_attachments(spec).next().is_some();
         if has_mesh_network && hosts.iter().all(|(name, _)| *name != hostname) {
             hosts.push((hostname.clone(), address.to_string()));
         }
@@ -236,10 +236,10 @@ impl ExecutorState {
             domain_name: spec.domain_name.clone(),
             dns: vec![RESOLVER.to_string()],
             dns_search: spec.dns_search.clone(),
-            dns_options: dns_options(spec),
+            dns_options: dns_options(launch),
             extra_hosts: hosts,
         };
-        let link = MeshLink::of(spec, &launch.project);
+        let link = MeshLink::of(launch);
         Ok(Some(DesiredSandbox { request, address, link, mesh }))
     }
 }
@@ -261,7 +261,7 @@ fn keep_only_engine_networks(
     request: &mut CreateContainer,
 ) -> Result<(), Failure> {
     let mut joined = Vec::new();
-    for key in launch.spec.engine_network_keys() {
+    for key in &launch.extension.engine_networks {
         joined.push(&request::find_network(launch, key)?.name);
     }
     request.networks.retain(|network| joined.contains(&&network.name));
@@ -287,9 +287,9 @@ fn keep_only_engine_networks(
 }
 
 /// The options of a container's resolver.
-fn dns_options(spec: &ContainerSpec) -> Vec<String> {
-    let mut options = spec.dns_options.clone();
-    if spec.engine_network_keys().next().is_some() {
+fn dns_options(launch: &Launch) -> Vec<String> {
+    let mut options = launch.spec.dns_options.clone();
+    if !launch.extension.engine_networks.is_empty() {
         // Docker adds this option itself. If it is given any `ndots`, its DNS server forwards no name without a dot.
         options.retain(|option| option != NDOTS_OPTION);
         if options.is_empty() {
@@ -308,7 +308,7 @@ fn own_names(launch: &Launch) -> Vec<(String, String)> {
     if launch.one_off {
         return entries;
     }
-    for (_, attachment) in launch.spec.attachments().filter(|(_, it)| !it.is_in_engine()) {
+    for (_, attachment) in launch.extension.mesh_attachments(&launch.spec) {
         let mut names = vec![launch.service.service.to_string(), launch.name.to_string()];
         names.extend(attachment.aliases.iter().cloned());
         names.retain(|name| launch.spec.extra_hosts.iter().all(|(other, _)| other != name));

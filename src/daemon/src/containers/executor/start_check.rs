@@ -57,7 +57,9 @@ impl ExecutorState {
         let _guard = self.container_locks.lock(launch.container).await;
         // A daemon that was killed may have left one.
         self.remove_trial_container(&launch).await?;
-        let trial = Launch { spec: Arc::new(trial_spec(&launch.spec)), ..launch };
+        let mut trial = launch;
+        trial.base.spec = Arc::new(trial_spec(&trial.spec));
+        Arc::make_mut(&mut trial.extension).engine_networks.clear();
         let created = self.create_trial_container(&trial, image.name).await;
         created.and(self.remove_trial_container(&trial).await)
     }
@@ -87,9 +89,11 @@ impl ExecutorState {
             let found = tokio::fs::metadata(path).await;
             found.map_err(|error| permanent_failure(format!("can't use `{path}`: {error}")))?;
         }
-        for (key, attachment) in launch.spec.attachments() {
+        for (key, _) in launch.spec.attachments() {
             let network = request::find_network(launch, key)?;
-            if network.external && (self.mesh.is_none() || attachment.is_in_engine()) {
+            let is_in_engine =
+                self.mesh.is_none() || launch.extension.engine_networks.contains(key);
+            if network.external && is_in_engine {
                 runtime.ensure_network(network, &no_labels).await.map_err(runtime_failure)?;
             }
         }

@@ -305,7 +305,7 @@ mod tests {
     use super::*;
     use crate::projects::definition::decode_project;
 
-    fn project(backup: &Value) -> ProjectSpec {
+    fn project(backup: &Value) -> fizz_model::spec::ExtendedProject {
         let mount = json!({
             "type": "bind", "source": "/srv//files/", "target": "/f", "x-fizz": {"backup": backup},
         });

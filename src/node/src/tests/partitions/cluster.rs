@@ -696,9 +696,10 @@ impl Cluster {
     }
 
     /// Creates a container, and reports that it could not be started.
-    fn fail_start(&mut self, index: usize, launch: crate::Launch) {
+    fn fail_start(&mut self, index: usize, mut launch: crate::Launch) {
         let now = self.wall();
-        let creation = Effect::Launch(Box::new(crate::Launch { no_start: true, ..launch }));
+        launch.base.no_start = true;
+        let creation = Effect::Launch(Box::new(launch));
         let result = runtime::apply(&mut self.machines[index].containers, creation, now);
         let Some(Event::OperationFinished(id, _, observation)) = result else { unreachable!() };
         let failure = crate::Failure { reason: "no space left".into(), is_transient: false };
