@@ -20,11 +20,11 @@ use crate::{
 
 /// How long a process without a health check must run to count as ready. A broken one usually ends earlier. This is
 /// like `minReadySeconds` in Kubernetes.
-const MIN_READY_MS: u64 = 1000;
+pub const MIN_READY_MS: u64 = 1000;
 
 /// The same for an adoption, which removes the containers that a rollback needs. A busy node can take seconds to notice
 /// that a process has ended.
-const ADOPTION_MIN_READY_MS: u64 = 10_000;
+pub const ADOPTION_MIN_READY_MS: u64 = 10_000;
 
 /// The number of restarts after which an adoption gives up on a container that has exited again. The delays before
 /// these restarts add up to 25 seconds, in which a service that it needs can become ready.
