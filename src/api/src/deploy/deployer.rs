@@ -27,14 +27,8 @@ impl Deployer {
     }
 
     /// Deploys a project, or plans that. Unless it is trusted, the project is confined like that of an access token for it
-    /// alone.
-    pub async fn deploy(&self, deploy: Deploy, is_trusted: bool) -> Result<Deployed, Box<Problem>> {
-        self.deploy_with_rights(deploy, is_trusted, ProjectRights::NONE).await
-    }
-
-    /// Like [`Self::deploy`], for a source that has these rights.
-    #[doc(hidden)]
-    pub async fn deploy_with_rights(
+    /// alone, which has these rights.
+    pub async fn deploy(
         &self,
         deploy: Deploy,
         is_trusted: bool,
@@ -50,22 +44,7 @@ impl Deployer {
     }
 
     /// Serves the API to the process that loads a source, as to an access token with the role `deploy` for its project.
-    #[doc(hidden)]
     pub async fn serve_loader(
-        &self,
-        (project, is_trusted): (&ProjectName, bool),
-        build_memory: BuildMemory,
-        delivery: Arc<dyn Delivery>,
-        streams: mpsc::Receiver<UnixStream>,
-    ) {
-        let rights = ProjectRights::NONE;
-        self.serve_loader_with_rights(project, is_trusted, rights, build_memory, delivery, streams)
-            .await;
-    }
-
-    /// Like [`Self::serve_loader`], for a source that has these rights.
-    #[doc(hidden)]
-    pub async fn serve_loader_with_rights(
         &self,
         project: &ProjectName,
         is_trusted: bool,

@@ -44,7 +44,7 @@ impl Deployer {
         is_trusted: bool,
         rights: ProjectRights,
     ) -> Result<Deployed, Box<Problem>> {
-        self.inner().deploy_with_rights(deploy, is_trusted, rights).await
+        self.inner().deploy(deploy, is_trusted, rights).await
     }
 
     pub async fn serve_loader(
@@ -69,7 +69,7 @@ impl Deployer {
         streams: mpsc::Receiver<UnixStream>,
     ) {
         self.inner()
-            .serve_loader_with_rights(project, is_trusted, rights, build_memory, delivery, streams)
+            .serve_loader(project, is_trusted, rights, build_memory, delivery, streams)
             .await;
     }
 }

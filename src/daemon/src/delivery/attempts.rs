@@ -375,7 +375,7 @@ impl<'a> Attempt<'a> {
         let deployed = self
             .delivery
             .deployer
-            .deploy_with_rights(request, self.source.is_trusted, self.source.rights)
+            .deploy(request, self.source.is_trusted, self.source.rights)
             .await;
         let deployed = deployed.map_err(|problem| {
             if problem.status >= 500 || problem.kind == ProblemKind::VersionConflict {

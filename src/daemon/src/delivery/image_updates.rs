@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use fizz_client::error::problem_text;
 use fizz_cluster::state::{Change, FailedRolloutRecord, ImageCheckRecord, KnownImage};
-use fizz_model::{Millis, ProjectName, ServiceKey, registry::split_tag, spec::ImageSeries};
+use fizz_model::{
+    Millis, ProjectName, ProjectRights, ServiceKey, registry::split_tag, spec::ImageSeries,
+};
 use fizz_node::{
     NodeView,
     sources::{FollowedImage, next_failure, permanent_failure, record_image},
@@ -186,8 +188,12 @@ async fn deploy(
     let Some(request) = request.filter(|it| it.if_version == Some(version)) else { return };
     let attempt = async {
         let dry_run = Deploy { dry_run: true, ..request.clone() };
-        let plan =
-            delivery.deployer.deploy(dry_run, true).await.map_err(|it| problem_text(&it))?.plan;
+        let plan = delivery
+            .deployer
+            .deploy(dry_run, true, ProjectRights::NONE)
+            .await
+            .map_err(|it| problem_text(&it))?
+            .plan;
         let mut reasons = plan.services.iter().flat_map(|service| &service.reasons);
         if reasons.any(|it| {
             [ReplaceCause::Config, ReplaceCause::Secret, ReplaceCause::Network].contains(&it.cause)
@@ -195,7 +201,11 @@ async fn deploy(
         {
             return Err("that would change more than the image; deploy the project once".to_owned());
         }
-        delivery.deployer.deploy(request, true).await.map_err(|it| problem_text(&it))
+        delivery
+            .deployer
+            .deploy(request, true, ProjectRights::NONE)
+            .await
+            .map_err(|it| problem_text(&it))
     };
     match attempt.await {
         Ok(deployed) => {

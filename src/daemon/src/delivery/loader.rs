@@ -135,7 +135,7 @@ impl Delivery {
         tokio::select! {
             result = run_to_deadline(child, &job, log) => result,
             Err::<(), io::Error>(error) = accept => Err(failed(error)),
-            () = self.deployer.serve_loader_with_rights(project, job.is_trusted, job.rights, memory, this, streams) => Err(failed(io::ErrorKind::BrokenPipe)),
+            () = self.deployer.serve_loader(project, job.is_trusted, job.rights, memory, this, streams) => Err(failed(io::ErrorKind::BrokenPipe)),
         }
     }
 }
