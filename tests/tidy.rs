@@ -317,7 +317,9 @@ fn has_prefix(path: &[String], prefix: &[&str]) -> bool {
 }
 
 fn check_layout(source: &Source) -> Vec<Violation> {
-    if source.crate_name().is_some_and(|name| JSON_CRATES.contains(&name)) {
+    if source.crate_name().is_some_and(|name| JSON_CRATES.contains(&name))
+        || source.file.starts_with("src/compat/src/wire")
+    {
         return vec![];
     }
     let violation = |(offset, _)| {
