@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Compares the public API of the Rust library with that of the last release: tests/library.sh [--record]
 #
-# It needs cargo and Python. The last line counts the library's paths: `N passed, N failed`. With --record, it stores today's
-# API as that of the last release.
+# It needs cargo and Python. The last line counts the library's paths: `N passed, N failed`. With --record, it then stores
+# today's API as that of the last release, unless the comparison has failed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -8,6 +8,9 @@ from pathlib import Path
 from release import Release
 from rules import compare
 
+# A type without a public path.
+INNER = "mod m { pub struct I; }"
+
 # The released code, today's code, and the changes that must be reported.
 CASES = [
     ("pub fn f() {}", "pub fn g() {}", "f() -itself"),
@@ -34,6 +37,13 @@ CASES = [
     ("", "pub enum E { A }", "E (exhaustive)"),
     ("", "pub struct S { pub a: u8 }", "S (exhaustive)"),
     ("", "#[non_exhaustive] pub enum E { A } #[doc(hidden)] pub struct S { pub a: u8 }", ""),
+    ("pub struct S(u8); impl S { #[doc(hidden)] pub fn f() {} }", "pub struct S(u8);", ""),
+    ("pub struct S(u8); #[doc(hidden)] impl S { pub const fn f() {} }", "pub struct S(u8);", ""),
+    ("pub struct S; impl S { pub fn f() {} }", "pub struct S; impl S { #[doc(hidden)] pub fn f(a: u8) {} }", "S ~f()"),
+    ("pub trait T {}", "pub trait T { #[doc(hidden)] fn f(&self); }", "T +f()"),
+    ("pub struct S(u8);", f"{INNER} pub struct S(u8); impl S {{ pub fn f(a: m::I) {{}} }}", "S ?f()"),
+    ("pub struct S(u8);", f"{INNER} pub struct S(u8); impl S {{ #[doc(hidden)] pub fn f(a: m::I) {{}} }}", ""),
+    ("pub struct S(u8);", f"{INNER} pub struct S(u8); impl From<S> for m::I {{ fn from(s: S) -> Self {{ Self }} }}", ""),
 ]
 
 
@@ -41,7 +51,7 @@ def check_cases() -> Iterator[tuple[str, list[str]]]:
     """Yields the name of each case, and its complaints."""
     with tempfile.TemporaryDirectory() as work:
         stored = Path(work, "stored")
-        Release.describe(describe(Path(work, "released"), 0)).write(stored)
+        Release.describe(describe(Path(work, "released"), 0), Release({}, [])).write(stored)
         changes = compare(Release.read(stored), describe(Path(work, "now"), 1))
     for index, (released, now, expected) in enumerate(CASES):
         module = f"case{index}::"

@@ -40,18 +40,18 @@ def check_library(now: Path) -> Iterator[tuple[str, list[str]]]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path, help="rustdoc's JSON of all crates, which tests/library.sh creates")
-    parser.add_argument("--record", action="store_true", help="first store this API as that of the last release")
+    parser.add_argument("--record", action="store_true", help="if it passes, store this API as the released one")
     args = parser.parse_args()
     # Looking for cycles among the millions of objects from the JSON would take most of the time.
     gc.disable()
-    if args.record:
-        Release.describe(args.folder).write(RELEASED)
     results = [*check_cases(), *check_library(args.folder)]
     failed = [(name, complaints) for name, complaints in results if complaints]
+    if args.record and not failed:
+        Release.describe(args.folder, Release.read(RELEASED)).write(RELEASED)
     for name, complaints in failed:
         print(name, *complaints, sep="\n    ")
     if failed:
-        print("Code that uses the last release must keep compiling. Put what is new into a new type or function.")
+        print("Released code must keep compiling. See 'Change a released type' in docs/ARCHITECTURE.md.")
     print(f"{len(results) - len(failed)} passed, {len(failed)} failed")
     return 1 if failed else 0
 

@@ -1,7 +1,8 @@
 """Describes everything that a user of the crate `fizz` can name, or can reach through a signature."""
 
-from collections import deque
-from collections.abc import Container
+import re
+from collections import defaultdict, deque
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -32,18 +33,39 @@ class PublicApi:
 
     Signatures name each type by one of its paths, and prefer those in `known`. A type that was moved or renamed
     therefore compares equal as long as its old path works.
+
+    A hidden member, and a type that has no path, count only if `released` has them.
     """
 
-    def __init__(self, folder: Path, known: Container[str] = ()):
+    def __init__(self, folder: Path, known: Container[str], released: Mapping[str, Entry]):
+        self.released = released
         self.entries: dict[str, Entry] = {}
         self.names: dict[Item | str, str] = {}
+        self.hidden_members: dict[str, set[str]] = defaultdict(set)
         exports = sorted(read_library(folder).exports(), key=lambda it: (it[2], it[0] not in known, len(it[0]), it[0]))
         for path, item, _ in exports:
             self.names.setdefault(item, path)
         self.pending = deque(exports)
         while self.pending:
-            path, item, self.in_hidden = self.pending.popleft()
-            self.entries[path] = Entry(item, self.in_hidden) if isinstance(item, str) else self.describe(path, item)
+            path, item, is_hidden = self.pending.popleft()
+            if is_hidden:
+                self.entries[path] = Entry("", is_hidden)
+            else:
+                self.entries[path] = Entry(item, is_hidden) if isinstance(item, str) else self.describe(path, item)
+        for path, entry in self.entries.items():
+            self.drop_unoffered_members(path, entry)
+
+    def drop_unoffered_members(self, path: str, entry: Entry) -> None:
+        """Drops the new members that are hidden, and the new implementations of traits for types that are not offered."""
+        released = self.released[path].members if path in self.released else {}
+        for name in entry.members.keys() - released.keys():
+            is_hidden = name.partition(".")[0] in self.hidden_members[path]
+            if is_hidden or (name.startswith("impl:") and self.unoffered_types(name)):
+                del entry.members[name]
+
+    def unoffered_types(self, signature: str) -> list[str]:
+        names = re.findall(r"\w+(?:::\w+)+'*", signature)
+        return [name for name in names if name in self.entries and self.entries[name].is_hidden]
 
     def name(self, item: Item) -> str:
         """Returns the name of a type. One that has no path gets the name of its crate, and an entry of its own."""
@@ -52,15 +74,12 @@ class PublicApi:
             while name in self.names.values():
                 name += "'"
             self.names[item] = name
-            if self.in_hidden or item.is_hidden:
-                self.pending.append((name, item, True))
-            else:
-                self.pending.appendleft((name, item, False))
+            self.pending.append((name, item, name not in self.released))
         return self.names[item]
 
     def describe(self, path: str, item: Item) -> Entry:
         scope = Scope(item.crate, self.name)
-        entry = Entry(item.kind, self.in_hidden, item.location)
+        entry = Entry(item.kind, False, item.location)
         if item.kind not in ("struct", "enum", "trait"):
             entry.signature = signature(item, scope)
             add_const(entry, "", item)
@@ -72,6 +91,7 @@ class PublicApi:
             {"struct": add_struct, "enum": add_enum, "trait": add_trait}[item.kind](entry, item, own)
             for implementation in item.children(item.inner["implementations" if item.kind == "trait" else "impls"]):
                 add_implementation(entry, path, implementation, scope)
+            self.hidden_members[path] = set(hidden_members(item))
         return entry
 
 
@@ -160,3 +180,14 @@ def add_implementation(entry: Entry, path: str, item: Item, scope: Scope) -> Non
 
 def member_name(item: Item) -> str:
     return item.name + "()" * (item.kind == "function")
+
+
+def hidden_members(item: Item) -> Iterator[str]:
+    """The hidden methods and constants of a type or a trait. A required one of a trait can't be left out of the promise."""
+    if item.kind == "trait":
+        members = item.children(item.inner["items"])
+        yield from (member_name(it) for it in members if it.is_hidden and it.inner.get("has_body"))
+        return
+    for block in item.children(item.inner["impls"]):
+        members = block.children(block.inner["items"]) if not block.inner["trait"] else []
+        yield from (member_name(it) for it in members if it.is_hidden or block.is_hidden)

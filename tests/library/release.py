@@ -19,14 +19,19 @@ class Release:
     names: list[str]
 
     @classmethod
-    def describe(cls, folder: Path) -> "Release":
-        api = PublicApi(folder)
+    def describe(cls, folder: Path, previous: "Release") -> "Release":
+        """The release that follows `previous`. It promises all that the previous one did."""
+        api = previous.successor(folder)
         return cls({path: entry for path, entry in api.entries.items() if not entry.is_hidden}, sorted(api.names.values()))
 
     @classmethod
     def read(cls, file: Path) -> "Release":
         stored = json.loads(zlib.decompress(file.read_bytes(), DEFLATE))
         return cls({path: Entry(**entry) for path, entry in stored["promised"].items()}, stored["names"])
+
+    def successor(self, folder: Path) -> PublicApi:
+        """The API in a folder, with the names that its types have in this release."""
+        return PublicApi(folder, set(self.names), self.promised)
 
     def write(self, file: Path) -> None:
         compressor = zlib.compressobj(wbits=DEFLATE)

@@ -8,17 +8,28 @@ from release import Release
 
 # The name of a change that concerns the path, and not one of its members.
 ITSELF = "itself"
-ADVICE = "is new, so make it private or #[non_exhaustive], or #[doc(hidden)] if another crate must list all its members"
+EXHAUSTIVE_ADVICE = "is new, so make it #[non_exhaustive], or give it a private field"
+UNOFFERED_ADVICE = "which is not offered; give the member #[doc(hidden)], or offer the type"
 
 
 def compare(released: Release, folder: Path) -> dict[str, dict[str, str]]:
     """Returns each path that was checked, with an explanation for each of its changes that is not allowed."""
-    now = PublicApi(folder, set(released.names)).entries
-    changes = {path: dict(breaks(entry, now.get(path))) for path, entry in released.promised.items()}
-    for path, entry in now.items():
-        if path not in released.promised and not entry.is_hidden:
-            changes[path] = {EXHAUSTIVE: f"{entry.location} {ADVICE}"} if EXHAUSTIVE in entry.members else {}
+    api = released.successor(folder)
+    changes = {path: dict(breaks(entry, api.entries.get(path))) for path, entry in released.promised.items()}
+    for path, entry in api.entries.items():
+        if not entry.is_hidden:
+            changes.setdefault(path, {}).update(rash_promises(api, released.promised.get(path), entry))
     return changes
+
+
+def rash_promises(api: PublicApi, old: Entry | None, new: Entry) -> Iterator[tuple[str, str]]:
+    """Yields what is new, and would freeze a type in the next release."""
+    if old is None and EXHAUSTIVE in new.members:
+        yield EXHAUSTIVE, f"{new.location} {EXHAUSTIVE_ADVICE}"
+    known = {ITSELF, *old.members} if old else set()
+    for name, signature in {ITSELF: new.signature, **new.members}.items():
+        if name not in known and (types := api.unoffered_types(signature)):
+            yield f"?{name}", f"names `{types[0]}`, {UNOFFERED_ADVICE}"
 
 
 def breaks(old: Entry, new: Entry | None) -> Iterator[tuple[str, str]]:

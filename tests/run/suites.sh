@@ -4,7 +4,7 @@
 # The suite of a Rust test follows from its module (rust_tests.sh). Each other suite is in one of these lists, and has a
 # function: `suite_deep_site` runs `deep-site`.
 
-SUITES_THAT_BUILD=(docs-and-benches deep-library)
+SUITES_THAT_BUILD=(docs-and-benches library)
 # These run beside the end-to-end tests. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
 SUITES_BESIDE=(
     observer deep-portability deep-packaging deep-walkthroughs deep-examples deep-observer deep-observer-machines deep-sim
@@ -49,8 +49,8 @@ check_suite_names() {
 
 # End-to-end tests spend much of their time waiting for engines and containers, so other tests run at the same time.
 run_suites() {
-    if is_chosen deep-library || is_chosen deep-sim; then
-        # Their builds replace target/debug/fizz, so they must end before the first daemon starts.
+    if is_chosen deep-sim; then
+        # Its build replaces target/debug/fizz, so it must end before the first daemon starts.
         begin_beside other_rust_tests
         suites_that_build
         end_beside
@@ -86,7 +86,7 @@ suite_docs_and_benches() {
     check "benches" measures
 }
 
-suite_deep_library() {
+suite_library() {
     tests "library" compiled tests/library.sh
 }
 
