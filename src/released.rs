@@ -118,7 +118,8 @@ pub mod daemon {
     }
 
     pub mod socket {
-        pub use fizz_daemon::socket::{ApiSocket, SocketError, listen};
+        pub use fizz_compat::daemon::socket::listen;
+        pub use fizz_daemon::socket::{ApiSocket, SocketError};
     }
 
     pub mod store {

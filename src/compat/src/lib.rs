@@ -1,7 +1,7 @@
 //! The released forms of items that have changed in the inner crates.
 //!
-//! Each module has the name of the public module whose items it keeps working. They convert their arguments, and call the
-//! inner item. Only the root crate depends on this one, and the binary uses nothing of it.
+//! Each module has the items of one subject. They convert their arguments, and call the inner item. Only the root crate
+//! depends on this one, and the binary uses nothing of it.
 
 #![allow(
     missing_docs,

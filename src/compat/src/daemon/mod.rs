@@ -4,6 +4,7 @@ pub mod args;
 pub mod config;
 pub mod doctor;
 mod settings;
+pub mod socket;
 
 use std::process::ExitCode;
 
