@@ -135,15 +135,24 @@ impl EncodingVersion {
 /// - `in_backups`: whether a cluster that is restored from a backup gets the records.
 /// - `changed`: how a change is reported to the node; `None` if the node does not react to it.
 ///
-/// Tags and the order of the rows never change: inventories and content hashes follow this order. Add rows at the end.
+/// Tags and the order of the rows never change: inventories and content hashes follow this order. Add rows at the end of
+/// [`newer_kinds`].
 macro_rules! record_kinds {
     ($derive:ident) => {
-        $crate::state::records::released_kinds! { $derive
-            // The kinds that are newer than release 0.6 go here.
-        }
+        $crate::state::records::newer_kinds! { $crate::state::records::released_kinds, $derive }
     };
 }
 pub(super) use record_kinds;
+
+/// The last rows of [`record_kinds`]: the kinds that are newer than release 0.6. It passes them to `$derive`, after `$first`.
+macro_rules! newer_kinds {
+    ($derive:path, $($first:tt)*) => {
+        $derive! { $($first)*
+            // Add a new row here.
+        }
+    };
+}
+pub(super) use newer_kinds;
 
 /// The first rows of [`record_kinds`]: the kinds that the library's [released enums](super::released_forms) have. It passes them to
 /// `$derive`, followed by the other rows.
