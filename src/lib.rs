@@ -39,10 +39,15 @@
 //! `src/client/examples/deploy.rs` also prints the plan, warnings and the progress. The API's documents are in
 //! [`client::wire`], and the names and specs that `client` and `compose` use are in [`model`].
 //!
+//! # What is promised
+//!
+//! Everything that this documentation shows keeps compiling and working in later releases. A method that it hides is not offered,
+//! unless release 0.6 already had it. The crates that this one is built from, such as `fizz-client`, promise nothing.
+//!
 //! # The internals of a node
 //!
 //! The other modules are the parts of the `fizz` binary, which `docs/ARCHITECTURE.md` describes. You don't need them to use a
-//! cluster.
+//! cluster. They stay as release 0.6 had them, and get no new items.
 //!
 //! | Part | Modules |
 //! |---|---|

@@ -50,6 +50,7 @@ const PURE_FILES: &[&str] = &[
     "src/daemon/src/dns_records/plan.rs",
     "src/daemon/src/federation/gateway_config.rs",
     "src/daemon/src/http/routes.rs",
+    "src/daemon/src/upgrade/step.rs",
     "src/network/src/firewall/bridged.rs",
     "src/network/src/firewall/imports.rs",
     "src/network/src/firewall/rules.rs",
@@ -115,7 +116,7 @@ const DIRECT_HTTP_CLIENTS: &[&str] = &[
 ];
 
 /// The crates whose types are meant for JSON, and not for postcard.
-const JSON_CRATES: &[&str] = &["cli", "registry", "runtime", "wire"];
+const JSON_CRATES: &[&str] = &["cli", "compat", "registry", "runtime", "wire"];
 
 /// The attributes of serde that need a self-describing format. With them, postcard writes what it cannot read.
 const JSON_ATTRIBUTES: &[&str] = &["flatten", "skip_serializing_if", "tag", "untagged"];
@@ -178,6 +179,22 @@ fn requests_to_outside_servers_honour_the_proxies() {
                 "this ignores `HTTPS_PROXY`; use `fizz_io::connect::send_to_url`".to_owned()
             })
         })
+    });
+}
+
+/// An inner item has no public path, so only a member of a released type has to be hidden.
+#[test]
+fn only_members_are_hidden() {
+    check_files(Path::new("src"), |source| {
+        let lines: Vec<&str> = source.text.lines().collect();
+        let hidden = (0..lines.len()).filter(|index| lines[*index] == "#[doc(hidden)]");
+        let items = hidden.filter(|index| {
+            let item = lines[*index..].iter().find(|line| !line.starts_with(['#', '/']));
+            item.is_some_and(|item| !item.starts_with("impl"))
+        });
+        let message =
+            "an item that the root crate does not list promises nothing; remove the attribute";
+        items.map(|index| Violation::at(source, index + 1, message.to_owned())).collect()
     });
 }
 
