@@ -49,7 +49,7 @@ pub(super) fn assess(
         } else {
             Verdict::Ok
         };
-        assessment.node(SubjectPrefix::Node.subject(&node.name), verdict);
+        assessment.node(SubjectPrefix::Node.subject(node.name), verdict);
     }
 }
 
@@ -63,7 +63,7 @@ impl Member<'_> {
     fn problem(&self, kind: impl Into<AlertKind>, topic: &str, title: &str) -> Condition {
         Condition::new(
             kind,
-            SubjectPrefix::Node.subject(&self.name),
+            SubjectPrefix::Node.subject(self.name),
             topic,
             format!("node {} {title}", self.name),
         )

@@ -22,7 +22,7 @@ const PREPARING_TIME_MAX: Millis = Millis::from_secs(3_600);
 pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment) {
     for source in view.sources() {
         assessment.source(
-            SubjectPrefix::Source.subject(&source.project),
+            SubjectPrefix::Source.subject(source.project),
             source.project,
             verdict(&source, now),
         );

@@ -74,6 +74,7 @@ impl StateUpdate {
 /// The outcome of applying a peer's write.
 #[must_use = "a new write must be made durable"]
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "it is released, and most writes are new")]
 pub enum ApplyOutcome {
     /// The write was new and is applied.
     Applied(StateUpdate),

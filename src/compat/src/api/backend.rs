@@ -1,5 +1,10 @@
 //! The released backend of the API, and the tasks that pass its requests and views to the inner one.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "a program has no `daemon::tasks`, and each task ends with its channels"
+)]
+
 use std::sync::{Arc, Mutex};
 
 use fizz_api::{

@@ -22,7 +22,7 @@ impl Service<'_> {
         if others.is_empty() || others.iter().any(|it| it.node != first.node) {
             return;
         }
-        let subject = SubjectPrefix::Redundancy.subject(&self.key);
+        let subject = SubjectPrefix::Redundancy.subject(self.key);
         let node = self.view.name_of(first.node);
         let cause = format!("all {} replicas run on {node}", self.live.len());
         let title = format!("{} depends on one node", self.key);
