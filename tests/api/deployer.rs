@@ -1,6 +1,7 @@
 //! Deployments from inside the daemon.
 
 use fizz_api::{Deployer, Limits, wire::Deploy};
+use fizz_model::ProjectRights;
 use serde_json::json;
 
 use crate::harness::Harness;
@@ -13,10 +14,13 @@ async fn a_duty_is_confined_like_a_token() {
         model: json!({"name": "shop", "services": {"web": {"image": "web", "privileged": privileged}}}),
         ..Deploy::default()
     };
-    let refusal = deployer.deploy(deploy(true), false).await.unwrap_err();
+    let refusal = deployer.deploy(deploy(true), false, ProjectRights::NONE).await.unwrap_err();
     assert!(refusal.status == 403 && format!("{refusal:?}").contains("privileged"), "{refusal:?}");
-    assert_eq!(deployer.deploy(deploy(false), false).await.unwrap().plan.project, "shop");
-    assert_eq!(deployer.deploy(deploy(true), true).await.unwrap().version, 2);
+    assert_eq!(
+        deployer.deploy(deploy(false), false, ProjectRights::NONE).await.unwrap().plan.project,
+        "shop"
+    );
+    assert_eq!(deployer.deploy(deploy(true), true, ProjectRights::NONE).await.unwrap().version, 2);
 }
 
 #[tokio::test]
@@ -26,7 +30,11 @@ async fn placeholders_are_turned_on_once_all_nodes_know_them() {
         let service = json!({"image": "db", "hostname": "db{{.Task.Slot}}"});
         let model = json!({"name": "shop", "services": {"db": service}});
         let deployer = Deployer::new(harness.backend.clone());
-        let plan = deployer.deploy(Deploy { model, ..Deploy::default() }, true).await.unwrap().plan;
+        let plan = deployer
+            .deploy(Deploy { model, ..Deploy::default() }, true, ProjectRights::NONE)
+            .await
+            .unwrap()
+            .plan;
         let has_warning = format!("{:?}", plan.warnings).contains("the text of their placeholders");
         let view = harness.backend.views.latest();
         let spec = view.projects.values().flat_map(|it| it.services.values()).next().unwrap();
