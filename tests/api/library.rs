@@ -99,8 +99,9 @@ async fn down_removes_a_service_and_then_the_project_and_waits_for_each() {
     let planned = plan_down(&client, "shop", &DownOptions::default()).await.unwrap();
     // A program can run the removal in a task of its own.
     let own_client = client.clone();
-    let removal = tokio::spawn(async move { down(&own_client, planned, |_| {}).await });
-    let outcome = timeout(TIMEOUT, removal).await.unwrap().unwrap().unwrap();
+    let mut removal = tokio::task::JoinSet::new();
+    removal.spawn(async move { down(&own_client, planned, |_| {}).await });
+    let outcome = timeout(TIMEOUT, removal.join_next()).await.unwrap().unwrap().unwrap().unwrap();
     assert_eq!(outcome.leftovers, []);
     assert!(client.deployment("shop").await.unwrap().is_none());
     assert!(running().await.is_empty());

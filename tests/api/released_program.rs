@@ -2,6 +2,7 @@
 //! the released `client` deploys what the released `compose` has loaded.
 //!
 //! It uses only public paths, and must keep compiling and passing without a change.
+#![expect(clippy::disallowed_methods, reason = "the tasks end with the test's runtime")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,14 +18,15 @@ use fizz::{
     compose::{self, LoadOptions, LoadRequest, files::MemoryFiles},
     daemon::{args::DaemonArgs, config::Config, host_info::advertised_version},
     model::{
-        ChannelName, ContainerState, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer,
-        RuntimeId, RuntimeState, WallTime,
+        ChannelName, ContainerState, Device, ImageId, LocalResource, MonotonicTime, NodeId,
+        NodeState, ObservedContainer, RuntimeId, RuntimeState, WallTime,
     },
     node::{
         Effect, Event, Launch, Node, NodeView, Now, Observation, ParsedCompose, RecordRequest,
         Refusal, Request, RequestId, Response, RuntimeRequest,
     },
     runtime::Docker,
+    scheduler::NodeDevices,
     state::{self, Change, ClusterState, NodeRecord, SealedSecret, WriterId},
 };
 use futures_util::future::BoxFuture;
@@ -342,6 +344,18 @@ fn a_spec_names_its_engine_networks() {
         let web = project.services.values().next().unwrap();
         assert_eq!(Vec::from_iter(web.container.engine_network_keys()), ["lan"]);
     }
+}
+
+#[test]
+fn an_engine_network_is_one_of_a_nodes_devices() {
+    let advertised = "device/fizz.internal/network=lan";
+    assert_eq!(
+        LocalResource::parse(advertised),
+        LocalResource::Device("fizz.internal/network=lan")
+    );
+    let found = NodeDevices::from_resources(&[advertised.to_owned()].into());
+    assert!(found.has_engine_network("lan"));
+    assert_eq!(found.devices, [Device::of_engine_network("lan")]);
 }
 
 #[test]
