@@ -162,7 +162,7 @@ static inline void prepare_flow(const struct settings *settings, struct scratch 
 	original_flow->flags = VETH_PEER;
 	original_flow->state = packet->flow.protocol == IPPROTO_TCP && packet->flags & TCP_SYN ? OPENING : OPEN;
 	original_flow->last_seen_ns = original_flow->created_ns = now;
-	/* The source becomes this node's gateway (its own address in the overlay network) if the replica could not answer the
+	/* The source becomes this node's gateway (its own address in the mesh) if the replica could not answer the
 	 * client's address. That is so if the replica connects to itself by a published port, if the address is link-local,
 	 * and if it is an IPv6 address but the replica listens on IPv4 only. */
 	if (v6 != packet->v6 || same_address(&original_flow->from, &original_flow->to) || is_link_local(&original_flow->from))

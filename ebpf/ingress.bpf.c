@@ -10,8 +10,7 @@
  *
  * The mesh is the WireGuard network between all nodes. In it packets are encapsulated (`send_through_mesh`), so the
  * client's address need not belong to the mesh. Connections of the host itself are redirected at their sockets
- * (sockets.h). Names in brackets are the programs. A node's gateway is its own address in the containers' overlay
- * network. */
+ * (sockets.h). Names in brackets are the programs. A node's gateway is its own address in the mesh. */
 #include "senders.h"
 
 char LICENSE[] SECTION("license") = "GPL";

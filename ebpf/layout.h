@@ -199,7 +199,7 @@ struct settings {
 	__u32 mesh_ifindex;
 	__u32 mesh_mtu;
 	__be32 gateway;            /* this node's address in the mesh's IPv4 network */
-	__be32 overlay, overlay_mask; /* the mesh's IPv4 network */
+	__be32 mesh_network, mesh_mask; /* the mesh's IPv4 network */
 	__be32 container_prefix[2]; /* the first 64 bits of all containers' IPv6 addresses */
 	__be32 cluster_prefix[2];  /* the first 48 bits of all IPv6 addresses of the cluster */
 	__be32 dns_server;         /* the address of the node's DNS server */

@@ -44,7 +44,7 @@ static inline int is_link_local(const struct address *address)
 static inline int is_cluster_address(const struct settings *settings, const struct address *address)
 {
 	if (is_v4(address))
-		return (address->words[3] & settings->overlay_mask) == settings->overlay;
+		return (address->words[3] & settings->mesh_mask) == settings->mesh_network;
 	return address->words[0] == settings->cluster_prefix[0] &&
 	       !((address->words[1] ^ settings->cluster_prefix[1]) & htonl(0xffff0000));
 }

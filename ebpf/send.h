@@ -113,7 +113,7 @@ static inline int encapsulate_v6(struct __sk_buff *skb, const struct settings *s
 }
 
 /* Encapsulates the current packet, and sends it through the mesh to the node with this gateway, its own address in the
- * overlay network (RFC 2003; RFC 2473 for IPv6). The outer addresses are the gateways of both nodes, and the inner
+ * mesh (RFC 2003; RFC 2473 for IPv6). The outer addresses are the gateways of both nodes, and the inner
  * packet keeps its own. */
 __noinline int send_through_mesh(struct __sk_buff *skb, __be32 gateway)
 {

@@ -5,7 +5,7 @@
 #pragma once
 #include "flows.h"
 
-/* Stores that the replies to `client_port` are sent to the node whose gateway (its own address in the overlay network)
+/* Stores that the replies to `client_port` are sent to the node whose gateway (its own address in the mesh)
  * is `sender`. If the client's port was translated, they are translated back. `state`: that of the connection before
  * the current packet. */
 static inline void record_sender(struct scratch *scratch, __be32 sender, __u32 index, __be16 client_port, __u8 state)

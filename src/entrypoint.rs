@@ -33,7 +33,7 @@ pub fn run() -> ExitCode {
     if let Some(control) = relay::control_socket(std::env::args_os().skip(1)) {
         return relay::serve(&control);
     }
-    if let Some(code) = daemon::run_attach_hook(std::env::args_os().skip(1)) {
+    if let Some(code) = daemon::run_oci_hook(std::env::args_os().skip(1)) {
         return code;
     }
     if let Some(code) = daemon::run_loader(std::env::args_os().skip(1)) {

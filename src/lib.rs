@@ -434,8 +434,9 @@ pub mod compose {
     pub mod support {
         pub use fizz_compose::support::{
             AllowedValues, Confinement, Key, Support, ValueFilter, check, check_engine_socket,
-            check_init_containers, check_project_files, check_swarm_templates, check_with_overlay,
-            check_without_overlay, ignored_with_overlay, is_overlay_only, keys,
+            check_init_containers, check_project_files, check_swarm_templates,
+            check_with_mesh as check_with_overlay, check_without_mesh as check_without_overlay,
+            ignored_with_mesh as ignored_with_overlay, is_mesh_only as is_overlay_only, keys,
         };
     }
 

@@ -184,7 +184,7 @@ pub mod gossip {
 }
 
 pub mod health {
-    pub use fizz_node::health::{HealthCheck, Monitor, Purpose, Verdict};
+    pub use fizz_node::health::{HealthCheck, HealthChecker as Monitor, Purpose, Verdict};
 }
 
 pub mod history {
@@ -277,19 +277,19 @@ pub mod node {
         EXTERNAL_SECRETS, EventSubject, Failure, FederationRequest, FederationSnapshot, Fetch,
         FieldError, GatewayStatus, GroupStatus, GroupWait, HTTP_ROUTES, HealthCheckResult,
         HttpsHost, IngressHealth, Issuer, KeptSnapshot, KeyRotation, LastContact, LinkState,
-        LockRequest, MemberStatus, MeshConfig, MigrateToOverlayRequest, NOTIFICATIONS,
-        NodeBoundService, Now, ORDER_TIME_MAX, Observation, OrderError, ParsedCompose,
-        PlacementExplanation, Placements, PlannedAction, PlannedService, ROUTE_FILTERS, Refusal,
-        RemovedImages, ReplaceReason, RequestId, RollbackRequest, RolledBack, RolloutVerb,
-        RotateSecretRequest, RunRequest, RuntimeStatus, ServiceVerb, SetSecretsKey, SharedFate,
-        Traffic, Underlay, UpgradeBlocker, UpgradeReadiness, UpgradeRequest, UpgradeStart,
-        UpgradeStep, UpgradeVerb, VolumeAction, VolumeRequest, VolumeTask, check_new_neighbour,
-        copied_data_name, copies_name, deployments_for_rotation, describe_data, describe_loss,
-        describe_outdated_copy, explain_loss, external_secrets, images_to_replicate,
-        is_cluster_key_replicated, last_version_with_data, leftover_data_name, pin_secret_versions,
-        planned_upgrade, retained_images, retained_templates, rollback_target, route_conflicts,
-        secret_of_container, services_using_secret, snapshots_of_version, standby_copy_warning,
-        ways_out_of_loss,
+        LockRequest, MemberStatus, MeshConfig, MigrateToMeshRequest as MigrateToOverlayRequest,
+        NOTIFICATIONS, NodeBoundService, Now, ORDER_TIME_MAX, Observation, OrderError,
+        ParsedCompose, PlacementExplanation, Placements, PlannedAction, PlannedService,
+        ROUTE_FILTERS, Refusal, RemovedImages, ReplaceReason, RequestId, RollbackRequest,
+        RolledBack, RolloutVerb, RotateSecretRequest, RunRequest, RuntimeStatus, ServiceVerb,
+        SetSecretsKey, SharedFate, Traffic, Underlay, UpgradeBlocker, UpgradeReadiness,
+        UpgradeRequest, UpgradeStart, UpgradeStep, UpgradeVerb, VolumeAction, VolumeRequest,
+        VolumeTask, check_new_neighbour, copied_data_name, copies_name, deployments_for_rotation,
+        describe_data, describe_loss, describe_outdated_copy, explain_loss, external_secrets,
+        images_to_replicate, is_cluster_key_replicated, last_version_with_data, leftover_data_name,
+        pin_secret_versions, planned_upgrade, retained_images, retained_templates, rollback_target,
+        route_conflicts, secret_of_container, services_using_secret, snapshots_of_version,
+        standby_copy_warning, ways_out_of_loss,
     };
     #[doc(hidden)]
     pub use fizz_node::{GroupVolume, RuntimeRequest, Spreading};
@@ -366,7 +366,10 @@ pub mod runtime {
         run_container_subprogram, signal_number,
     };
     #[doc(hidden)]
-    pub use fizz_runtime::{BuildConfinement, BuildMemory, Hook, InspectedContainer, Neighbour};
+    pub use fizz_runtime::{
+        BuildConfinement, BuildMemory, InspectedContainer, OciHook as Hook,
+        RunningContainer as Neighbour,
+    };
 
     pub mod cdi {
         pub use fizz_runtime::cdi::{CdiDirs, CdiSpecs};

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests Docker's hook under the packaged unit, with systemd and cgroup v2: sudo tests/hook.sh [BINARY]
+# Tests the OCI hook under the packaged unit, with systemd and cgroup v2: sudo tests/hook.sh [BINARY]
 #
 # One machine like those of tests/systems.sh runs Debian unstable, whose Docker is new enough for the hook. It gets a
 # package of BINARY (default: target/debug/fizz).

@@ -27,7 +27,7 @@ fn the_guide_lists_every_exception() {
 fn exceptions_table() -> String {
     let mut text =
         String::from("| Key | Fizz | How, or why | Without `--trusted` |\n|---|---|---|---|\n");
-    let ignored = support::ignored_with_overlay();
+    let ignored = support::ignored_with_mesh();
     for key in support::keys().into_values() {
         let (verdict, mut detail) = match key.support {
             Support::Honoured => ("honoured", String::new()),
@@ -42,7 +42,7 @@ fn exceptions_table() -> String {
                 values(*value_filter)
             );
         }
-        if support::is_overlay_only(key.path) {
+        if support::is_mesh_only(key.path) {
             detail += "; **in a cluster** honoured";
         }
         let restriction = restriction(key);

@@ -34,7 +34,7 @@ suite_engines() {
     fi
 }
 
-# Docker 28.2 and later connect containers to the mesh with a hook, and the older ones with a pause container.
+# Docker 28.2 and later connect containers to the mesh with an OCI hook, and the older ones with a pause container.
 suite_hook() {
     is_selected "e2e with the hook" || return 0
     if "${IN_DEBIAN_UNSTABLE[@]}" true >"$work/unstable" 2>&1; then

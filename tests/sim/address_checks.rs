@@ -1,4 +1,4 @@
-//! Checks of the overlay's addresses once all services are healthy.
+//! Checks of the mesh's addresses once all services are healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,14 +64,14 @@ impl Simulation {
         let mut running = state
             .containers()
             .filter(|container| container.state.is_up() && container.one_off.is_none());
-        let uses_overlay = |container: &fizz_cluster::state::ContainerRecord| {
+        let uses_mesh = |container: &fizz_cluster::state::ContainerRecord| {
             state
                 .deployments()
                 .get(&container.service.project)
                 .is_some_and(|deployment| deployment.overlay)
         };
         let without_address =
-            running.find(|container| uses_overlay(container) && container.addresses.is_empty());
+            running.find(|container| uses_mesh(container) && container.addresses.is_empty());
         without_address.map(|container| format!("{} has no address", container.name))
     }
 }

@@ -117,9 +117,9 @@ impl PlannedDeployment<'_> {
     #[must_use]
     pub fn ignored_keys(&self) -> &Problems {
         if self.plan.overlay {
-            &self.project.ignored_with_overlay
+            &self.project.ignored_with_mesh
         } else {
-            &self.project.ignored_without_overlay
+            &self.project.ignored_without_mesh
         }
     }
 }

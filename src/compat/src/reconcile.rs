@@ -37,7 +37,7 @@ impl<'a> ServiceView<'a> {
             spec: self.spec,
             extension,
             is_global: self.is_global,
-            uses_overlay: self.uses_overlay,
+            uses_mesh: self.uses_overlay,
             writes_local_volumes: self.writes_local_volumes,
             singleton_gate: self.singleton_gate.clone(),
             assignments: self.assignments.clone(),

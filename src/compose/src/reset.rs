@@ -73,13 +73,13 @@ mod tests {
     #[test]
     fn reset_and_override_remove_the_values_of_earlier_files() {
         let text = "a: {b: !reset null, c: !override [1]}\nd: !reset {}\nl: [!reset x, y]\n";
-        let mut overlay = tree(text);
-        let paths = take_resets(&mut overlay);
+        let mut later = tree(text);
+        let paths = take_resets(&mut later);
         let path_texts: Vec<String> = paths.iter().map(ToString::to_string).collect();
         assert_eq!(path_texts, ["a.b", "a.c", "d"]);
-        assert!(overlay.get("d").is_none());
-        assert!(overlay.get("a").unwrap().get("c").is_some());
-        assert_eq!(overlay.get("l").unwrap().as_list().unwrap().len(), 1);
+        assert!(later.get("d").is_none());
+        assert!(later.get("a").unwrap().get("c").is_some());
+        assert_eq!(later.get("l").unwrap().as_list().unwrap().len(), 1);
 
         let mut base = tree("a: {b: 1, c: [2], e: 3}\nd: {f: 4}\n");
         apply(&mut base, &paths);

@@ -21,8 +21,8 @@ use crate::{
     clock::Clock,
     config::Config,
     containers::{
-        attach_hook::AttachHook, container_inspector::ContainerInspector,
-        container_runtime::runtime, executor::Executor, prober::Prober, pull_times::PullTimes,
+        container_inspector::ContainerInspector, container_runtime::runtime, executor::Executor,
+        oci_hook::OciHookServer, prober::Prober, pull_times::PullTimes,
     },
     data::{data_watcher::DataWatcher, volume_backups},
     doctor::Doctor,
@@ -144,8 +144,8 @@ fn shared_services(
         activities: <_>::default(),
         recorder: Arc::new(Recorder::new(config, views(), runtime.clone(), vault.clone(), clock)),
         inspector: Arc::new(ContainerInspector::new(config, runtime.clone(), &node)),
-        hook: mesh.clone().map(|mesh| {
-            Arc::new(AttachHook::open(&config.run_dir, runtime.clone(), mesh, views()))
+        oci_hook: mesh.clone().map(|mesh| {
+            Arc::new(OciHookServer::open(&config.run_dir, runtime.clone(), mesh, views()))
         }),
         pull_times: Arc::new(PullTimes::new(Arc::clone(&data.store), clock)),
         data: Arc::new(DataWatcher::new(

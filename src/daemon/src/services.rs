@@ -13,7 +13,7 @@ use crate::{
     clock::Clock,
     config::Config,
     containers::{
-        attach_hook::AttachHook, container_inspector::ContainerInspector, pull_times::PullTimes,
+        container_inspector::ContainerInspector, oci_hook::OciHookServer, pull_times::PullTimes,
     },
     data::data_watcher::DataWatcher,
     evidence::SharedEvidence,
@@ -49,7 +49,7 @@ pub(crate) struct Services {
     /// `None` if this node is not in a mesh.
     pub(crate) mesh: Option<MeshController>,
     /// `None` if this node is not in a mesh.
-    pub(crate) hook: Option<Arc<AttachHook>>,
+    pub(crate) oci_hook: Option<Arc<OciHookServer>>,
     pub(crate) http: HttpController,
     pub(crate) federation: FederationController,
 }

@@ -47,21 +47,21 @@ pub(super) fn check(
     if mesh == MeshMode::Disabled {
         return Check::new(NAME, "the mesh is disabled: the runtime assigns addresses", vec![]);
     }
-    let overlay = facts.overlay;
+    let mesh_range = facts.overlay;
     let routes: Vec<&Route> = match &facts.routes {
         Ok(routes) => routes.iter().filter(|route| !is_default(route)).collect(),
         Err(error) => return Check::unchecked(NAME, error.clone()),
     };
     let cure = other_range_cure(facts, &routes);
     let mut findings = Vec::new();
-    for route in routes.iter().filter(|route| overlaps(overlay, route.destination)) {
-        findings.push(route_finding(overlay, route, has_mesh, &cure));
+    for route in routes.iter().filter(|route| overlaps(mesh_range, route.destination)) {
+        findings.push(route_finding(mesh_range, route, has_mesh, &cure));
     }
-    for pool in facts.pools.iter().filter(|pool| overlaps(overlay, IpNet::V4(**pool))) {
-        findings.push(pool_finding(overlay, *pool, &cure));
+    for pool in facts.pools.iter().filter(|pool| overlaps(mesh_range, IpNet::V4(**pool))) {
+        findings.push(pool_finding(mesh_range, *pool, &cure));
     }
     findings.extend(peers.iter().flatten().filter_map(|peer| peer_mismatch(facts, peer)));
-    Check::new(NAME, format!("{overlay} is used only by this cluster"), findings)
+    Check::new(NAME, format!("{mesh_range} is used only by this cluster"), findings)
 }
 
 /// Whether a route is wider than any private network, as the default route is, and the halves of it that VPNs add.
@@ -84,7 +84,7 @@ fn other_range_cure(facts: &RangeFacts, routes: &[&Route]) -> String {
     }
 }
 
-fn route_finding(overlay: Ipv4Net, route: &Route, has_mesh: bool, cure: &str) -> Finding {
+fn route_finding(mesh_range: Ipv4Net, route: &Route, has_mesh: bool, cure: &str) -> Finding {
     let Route { destination, link, is_address } = route;
     let (kind, seen, remove_command) = if *is_address {
         (
@@ -96,16 +96,16 @@ fn route_finding(overlay: Ipv4Net, route: &Route, has_mesh: bool, cure: &str) ->
         let seen = format!("this machine routes {destination} to {link}");
         ("route to", seen, format!("ip route del {destination} dev {link}"))
     };
-    let fault = format!("{overlay} overlaps with the {kind} {destination} ({link})");
-    let finding = if destination.prefix_len() >= overlay.prefix_len() {
+    let fault = format!("{mesh_range} overlaps with the {kind} {destination} ({link})");
+    let finding = if destination.prefix_len() >= mesh_range.prefix_len() {
         Finding::failed(fault).why("container traffic may be misrouted, or that network may become unreachable; a new member of a cluster does not start beside such a route")
     } else if has_mesh {
         Finding::failed(fault).why(format!(
-            "containers work, but they hide the hosts of that network that have addresses in {overlay}"
+            "containers work, but they hide the hosts of that network that have addresses in {mesh_range}"
         ))
     } else {
         Finding::warning(fault).why(format!(
-            "in a cluster, containers hide the hosts of that network that have addresses in {overlay}"
+            "in a cluster, containers hide the hosts of that network that have addresses in {mesh_range}"
         ))
     };
     finding
@@ -114,8 +114,8 @@ fn route_finding(overlay: Ipv4Net, route: &Route, has_mesh: bool, cure: &str) ->
         .fix(format!("or remove it if it is no longer needed: `{remove_command}`"))
 }
 
-fn pool_finding(overlay: Ipv4Net, pool: Ipv4Net, cure: &str) -> Finding {
-    Finding::warning(format!("{overlay} overlaps with a Docker address pool: {pool}"))
+fn pool_finding(mesh_range: Ipv4Net, pool: Ipv4Net, cure: &str) -> Finding {
+    Finding::warning(format!("{mesh_range} overlaps with a Docker address pool: {pool}"))
         .seen("`default-address-pools` in Docker's configuration")
         .why("the next network that Docker creates may use these addresses, making containers on other nodes unreachable")
         .fix(cure)
@@ -196,9 +196,9 @@ mod tests {
         for (destination, severity) in
             [("10.0.0.0/8", Severity::Warning), ("10.100.0.0/16", Severity::Failed)]
         {
-            let overlay = "10.100.0.0/16".parse().unwrap();
+            let mesh_range = "10.100.0.0/16".parse().unwrap();
             assert_eq!(
-                route_finding(overlay, &route_to(destination), false, "").severity,
+                route_finding(mesh_range, &route_to(destination), false, "").severity,
                 severity
             );
         }

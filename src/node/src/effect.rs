@@ -93,7 +93,7 @@ pub enum Effect {
         container: ContainerId,
         /// The container's id in the runtime.
         runtime_id: RuntimeId,
-        /// The container's overlay address, if it has one.
+        /// The container's mesh address, if it has one.
         address: Option<Ipv4Addr>,
         /// The health check.
         test: HealthTest,
@@ -106,16 +106,16 @@ pub enum Effect {
         container: ContainerId,
         /// The container's id in the runtime.
         runtime_id: RuntimeId,
-        /// The container's overlay address, if it has one.
+        /// The container's mesh address, if it has one.
         address: Option<Ipv4Addr>,
         /// The check.
         check: PrimaryCheck,
     },
-    /// Attach a running container to the overlay again, at this address.
+    /// Attach a running container to the mesh again, at this address.
     ReattachOverlay {
         /// The container's id.
         container: ContainerId,
-        /// The container's overlay address.
+        /// The container's mesh address.
         address: Ipv4Addr,
     },
     /// Inspect a container in the runtime. Answered by [`super::Event::ContainerObserved`].
@@ -224,7 +224,7 @@ pub struct BaseLaunch {
     pub image: Option<ImageId>,
     /// Whether the launch must fail if exactly this image is unavailable, even if another image has its name.
     pub requires_exact_image: bool,
-    /// The container's overlay address. Without one it uses the runtime's networks.
+    /// The container's mesh address. Without one it uses the runtime's networks.
     pub address: Option<Ipv4Addr>,
     /// The container's id in the runtime, if it was created already.
     pub runtime_id: Option<RuntimeId>,

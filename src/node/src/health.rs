@@ -1,4 +1,4 @@
-//! Health checks: one monitor for each container that runs.
+//! Health checks: one checker for each container that runs.
 //!
 //! The rules are those of Compose's `healthcheck`: after `retries` failures in a row a container is
 //! unhealthy; failures in the start period do not count, and the first success ends that period.
@@ -71,7 +71,7 @@ pub enum Verdict {
 
 /// The state of a running container's health checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Monitor {
+pub struct HealthChecker {
     check: HealthCheck,
     /// Whether the container has not passed a check yet.
     is_starting: bool,
@@ -146,12 +146,12 @@ impl HealthCheck {
     }
 }
 
-impl Monitor {
-    /// A monitor for a container whose process has started at this time.
+impl HealthChecker {
+    /// A checker for a container whose process has started at this time.
     #[must_use]
     pub fn new(check: HealthCheck, started: MonotonicTime) -> Self {
         let start_period_end = started + check.start_period;
-        let mut monitor = Self {
+        let mut checker = Self {
             check,
             is_starting: true,
             start_period_end,
@@ -161,8 +161,8 @@ impl Monitor {
             has_verdict: false,
             is_finished: false,
         };
-        monitor.due = Some(started + monitor.interval(started));
-        monitor
+        checker.due = Some(started + checker.interval(started));
+        checker
     }
 
     /// Also checks the container before its first regular check is due, with delays that double. These checks can only
@@ -174,7 +174,7 @@ impl Monitor {
         self
     }
 
-    /// A monitor for a container that has run for `uptime`, for instance under an earlier daemon. Its first
+    /// A checker for a container that has run for `uptime`, for instance under an earlier daemon. Its first
     /// check is due at once. `is_starting` if the container has not passed a check yet.
     #[must_use]
     pub fn resumed(
@@ -307,9 +307,9 @@ mod tests {
 
     #[test]
     fn a_container_is_unhealthy_after_its_retries_and_fails_after_twice_as_many() {
-        let mut monitor = Monitor::new(check(), MonotonicTime(0));
+        let mut checker = HealthChecker::new(check(), MonotonicTime(0));
         let verdicts: Vec<Verdict> = (1..=4)
-            .map(|number| monitor.record_result(false, MonotonicTime(number * 100)))
+            .map(|number| checker.record_result(false, MonotonicTime(number * 100)))
             .collect();
         let undecided = Verdict::Undecided;
         let unhealthy = Verdict::BecameUnhealthy;
@@ -318,38 +318,39 @@ mod tests {
 
     #[test]
     fn one_success_resets_the_count_of_failures() {
-        let mut monitor = Monitor::new(check(), MonotonicTime(0));
-        assert_eq!(monitor.record_result(false, MonotonicTime(100)), Verdict::Undecided);
-        assert_eq!(monitor.record_result(true, MonotonicTime(200)), Verdict::Passed);
-        assert_eq!(monitor.record_result(false, MonotonicTime(300)), Verdict::Undecided);
+        let mut checker = HealthChecker::new(check(), MonotonicTime(0));
+        assert_eq!(checker.record_result(false, MonotonicTime(100)), Verdict::Undecided);
+        assert_eq!(checker.record_result(true, MonotonicTime(200)), Verdict::Passed);
+        assert_eq!(checker.record_result(false, MonotonicTime(300)), Verdict::Undecided);
     }
 
     #[test]
     fn failures_in_the_start_period_do_not_count_until_the_first_success() {
         let check =
             HealthCheck { start_period: Millis(1000), start_interval: Millis(10), ..check() };
-        let mut monitor = Monitor::new(check, MonotonicTime(0));
-        assert_eq!(monitor.due(), Some(MonotonicTime(10)));
+        let mut checker = HealthChecker::new(check, MonotonicTime(0));
+        assert_eq!(checker.due(), Some(MonotonicTime(10)));
         for millis in [10, 20, 30] {
-            assert_eq!(monitor.record_result(false, MonotonicTime(millis)), Verdict::Undecided);
+            assert_eq!(checker.record_result(false, MonotonicTime(millis)), Verdict::Undecided);
         }
-        assert_eq!(monitor.record_result(true, MonotonicTime(40)), Verdict::Passed);
-        assert_eq!(monitor.due(), Some(MonotonicTime(140)));
-        assert_eq!(monitor.record_result(false, MonotonicTime(140)), Verdict::Undecided);
-        assert_eq!(monitor.record_result(false, MonotonicTime(240)), Verdict::BecameUnhealthy);
+        assert_eq!(checker.record_result(true, MonotonicTime(40)), Verdict::Passed);
+        assert_eq!(checker.due(), Some(MonotonicTime(140)));
+        assert_eq!(checker.record_result(false, MonotonicTime(140)), Verdict::Undecided);
+        assert_eq!(checker.record_result(false, MonotonicTime(240)), Verdict::BecameUnhealthy);
     }
 
     #[test]
     fn only_the_passes_of_early_checks_count() {
         let check = HealthCheck { interval: Millis(1000), ..check() };
-        let mut monitor = Monitor::new(check, MonotonicTime(0)).with_early_checks(MonotonicTime(0));
-        let mut early = monitor.clone();
+        let mut checker =
+            HealthChecker::new(check, MonotonicTime(0)).with_early_checks(MonotonicTime(0));
+        let mut early = checker.clone();
         assert_eq!(early.timeout(MonotonicTime(50)), Millis(950));
         let mut times = vec![];
-        while !monitor.has_verdict() {
-            let now = monitor.due().unwrap();
+        while !checker.has_verdict() {
+            let now = checker.due().unwrap();
             times.push(now.0);
-            monitor.record_result(false, now);
+            checker.record_result(false, now);
         }
         assert_eq!(times, [50, 100, 200, 400, 800, 1000, 2000]);
         assert_eq!(early.record_result(true, MonotonicTime(60)), Verdict::Passed);
@@ -357,14 +358,15 @@ mod tests {
     }
 
     #[test]
-    fn a_resumed_monitor_keeps_the_rest_of_the_start_period() {
+    fn a_resumed_checker_keeps_the_rest_of_the_start_period() {
         let check = HealthCheck { start_period: Millis(1000), ..check() };
-        let mut resumed = Monitor::resumed(check.clone(), true, Millis(400), MonotonicTime(5000));
+        let mut resumed =
+            HealthChecker::resumed(check.clone(), true, Millis(400), MonotonicTime(5000));
         assert_eq!(resumed.due(), Some(MonotonicTime(5000)));
         assert_eq!(resumed.record_result(false, MonotonicTime(5599)), Verdict::Undecided);
         assert_eq!(resumed.record_result(false, MonotonicTime(5600)), Verdict::Undecided);
         assert_eq!(resumed.record_result(false, MonotonicTime(5601)), Verdict::BecameUnhealthy);
-        let mut resumed = Monitor::resumed(check, false, Millis(400), MonotonicTime(5000));
+        let mut resumed = HealthChecker::resumed(check, false, Millis(400), MonotonicTime(5000));
         assert_eq!(resumed.record_result(false, MonotonicTime(5000)), Verdict::Undecided);
         assert_eq!(resumed.record_result(false, MonotonicTime(5001)), Verdict::BecameUnhealthy);
     }

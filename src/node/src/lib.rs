@@ -92,7 +92,7 @@ pub use request::{
     channel::{ChannelAction, ChannelRequest},
     federation::{FederationRequest, GatewayStatus},
     project::{
-        DeployRequest, DownRequest, MigrateToOverlayRequest, RemovedImages, RollbackRequest,
+        DeployRequest, DownRequest, MigrateToMeshRequest, RemovedImages, RollbackRequest,
         RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb,
     },
     record::{CustomCheck, RecordCheck, RecordRequest},
@@ -132,7 +132,7 @@ use agent::{
 };
 use data::volumes::VolumeController;
 use gc::GarbageCollector;
-use host::overlay::AddressAllocator;
+use host::address_allocator::AddressAllocator;
 use placement::{prefetch::ImagePrefetcher, spreading::ReplicaSpreader};
 use store::Store;
 
@@ -233,7 +233,7 @@ impl Node {
             }
             // The key of `fizz secret lock`, which is held in memory only. A wrong one is discarded and fetched again.
             Event::SecretsLockKeyReceived(lock, key) => drop(self.accept_lock_key(lock, key)),
-            // The underlay is the physical network that carries the WireGuard overlay network.
+            // The underlay is the physical network that carries the mesh.
             Event::Underlay(underlay) => underlay_changed(store, *underlay),
             Event::ProbeMembers(nodes) => return store.probe_members(nodes, now),
             Event::MemberLocated(node, address) => return store.member_located(node, address, now),

@@ -63,7 +63,7 @@ pub struct DeploymentPlan {
     pub volumes: Vec<String>,
     /// The services that are not in the Compose files, but are kept.
     pub orphans: Vec<ServiceName>,
-    /// Whether it has overlay networks, which span the nodes.
+    /// Whether it uses the mesh, which spans the nodes.
     pub overlay: bool,
     /// The services that can run only on one node.
     pub node_bound_services: Vec<NodeBoundService>,

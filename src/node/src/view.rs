@@ -116,7 +116,7 @@ pub struct BaseView {
     pub ready: RedBlackTreeSetSync<ServiceKey>,
     /// The status of the container runtime.
     pub runtime: RuntimeStatus,
-    /// The address ranges of the containers' overlay network, if this node is in the WireGuard mesh.
+    /// The address ranges of the mesh, if this node is in it.
     pub address_plan: Option<AddressLayout>,
     /// This node's view of the cluster, if it is in one.
     pub cluster: Option<ClusterView>,

@@ -126,7 +126,7 @@ pub(super) fn progress(
             may_update: true,
             may_surge: may_start,
             may_stop: true,
-            monitor: Millis(0),
+            monitor_period: Millis(0),
         };
         progress.updates.insert(replica, update);
     }

@@ -63,8 +63,8 @@ pub struct ServiceView<'a> {
     pub extension: &'a ServiceExtension,
     /// Whether it is a global service, with one replica on each node.
     pub is_global: bool,
-    /// Whether the project has overlay networks, so that its networks and published ports span the nodes.
-    pub uses_overlay: bool,
+    /// Whether the project uses the mesh, so that its networks and published ports span the nodes.
+    pub uses_mesh: bool,
     /// Whether it writes to a volume that only one node has, so that two of its containers must not run at once.
     pub writes_local_volumes: bool,
     /// For a singleton: the conditions for a start.

@@ -158,8 +158,8 @@ pub(super) fn missing_container(project: &Project<'_>, view: &ServiceView<'_>) -
 /// The services whose containers must exist before those of a service can be created.
 fn services_needed_for_creation(view: &ServiceView<'_>) -> Vec<ServiceName> {
     let mut services = shared_namespace_services(view.spec);
-    // In overlay networks, links are DNS names and need no container.
-    if !view.uses_overlay {
+    // In the mesh, links are DNS names and need no container.
+    if !view.uses_mesh {
         services.extend(view.spec.container.links.iter().map(|(name, _)| name.clone()));
     }
     services

@@ -17,7 +17,7 @@ pub(super) struct UpdatePermission {
     /// Whether the old container may stop before the new one is healthy.
     pub(super) may_stop: bool,
     /// How long the new container must be healthy before the old one may stop (`update_config.monitor`).
-    pub(super) monitor: Millis,
+    pub(super) monitor_period: Millis,
 }
 
 /// The progress of a service's update.

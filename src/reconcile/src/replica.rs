@@ -142,7 +142,7 @@ fn supersedes(
     ctx: ReplicaContext<'_>,
 ) -> bool {
     let is_stable = other.record.template_hash == container.record.template_hash
-        || other.time_in_state >= ctx.update.monitor;
+        || other.time_in_state >= ctx.update.monitor_period;
     other.record.node == assignment.node && other.is_serving() && is_stable
 }
 
@@ -262,7 +262,8 @@ fn old_container_step(
         !is_waiting && (ctx.update.may_stop || !container.is_healthy())
     } else {
         // The new container may still fail, so the old one stays until the monitor period is over.
-        let is_replaced = current.is_serving() && current.time_in_state >= ctx.update.monitor;
+        let is_replaced =
+            current.is_serving() && current.time_in_state >= ctx.update.monitor_period;
         is_replaced || current.is_done(ctx.restart) || container.must_be_replaced(ctx.restart)
     };
     let is_created = current.counts_as_created(service);

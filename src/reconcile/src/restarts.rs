@@ -51,8 +51,8 @@ pub fn plan_restarts<'a>(
         };
         plan.steps.push((name.clone(), wait.map_or(Step::Stop(id), |it| Step::Wait(id, it))));
     }
-    let monitor = view.spec.deploy.update.monitor;
-    let settling = view.containers.iter().map(|container| monitor - container.time_in_state);
+    let monitor_period = view.spec.deploy.update.monitor;
+    let settling = view.containers.iter().map(|container| monitor_period - container.time_in_state);
     plan.wake = settling.filter(|time| *time != Millis(0)).chain(plan.wake).min();
 }
 

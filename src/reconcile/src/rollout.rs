@@ -122,7 +122,7 @@ pub(super) fn must_stop_first(view: &ServiceView<'_>) -> bool {
 }
 
 fn has_fixed_port(view: &ServiceView<'_>) -> bool {
-    view.spec.container.host_ports(view.uses_overlay).next().is_some()
+    view.spec.container.host_ports(view.uses_mesh).next().is_some()
 }
 
 /// A replica and the progress of its update.
@@ -210,7 +210,7 @@ impl PortUsers {
 fn replicas(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
-    monitor: Millis,
+    monitor_period: Millis,
     jobs_completed: bool,
 ) -> Vec<ReplicaProgress> {
     let ports = PortUsers::new(view, containers_by_replica);
@@ -218,7 +218,14 @@ fn replicas(
     let mut replicas: Vec<ReplicaProgress> = assignments
         .map(|(position, assignment)| {
             let eligible = is_eligible(view, position, jobs_completed);
-            replica_progress(view, containers_by_replica, *assignment, monitor, eligible, &ports)
+            replica_progress(
+                view,
+                containers_by_replica,
+                *assignment,
+                monitor_period,
+                eligible,
+                &ports,
+            )
         })
         .collect();
     if view.spec.x_fizz.primary.is_some() {
@@ -254,13 +261,13 @@ fn replica_progress(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
     assignment: Assignment,
-    monitor: Millis,
+    monitor_period: Millis,
     eligible: bool,
     ports: &PortUsers,
 ) -> ReplicaProgress {
     let replica = view.replica(assignment.slot, assignment.node);
     let containers = containers_by_replica.get(&replica).map_or(&[][..], Vec::as_slice);
-    let mut status = replica_status(view, assignment, containers, monitor);
+    let mut status = replica_status(view, assignment, containers, monitor_period);
     if eligible && status == ReplicaStatus::Moving {
         // It can be updated while it moves.
         status = ReplicaStatus::Outdated;
@@ -343,7 +350,7 @@ impl Budget {
     }
 
     /// Decides what the next replica may do, and subtracts it from the budget.
-    fn permit(&mut self, replica: &ReplicaProgress, monitor: Millis) -> UpdatePermission {
+    fn permit(&mut self, replica: &ReplicaProgress, monitor_period: Millis) -> UpdatePermission {
         let is_prioritized = replica.is_prioritized();
         self.reserved_starts -= usize::from(is_prioritized);
         let available_starts = if is_prioritized {
@@ -375,7 +382,7 @@ impl Budget {
                 || (may_start && replica.eligible),
             may_surge: may_start,
             may_stop: !replica.is_serving || replica.must_release_port || can_stop,
-            monitor,
+            monitor_period,
         }
     }
 }
@@ -389,8 +396,8 @@ pub(super) fn progress(
 ) -> Progress {
     let update_spec = update_spec(view);
     let stage = view.record.rollout.stage;
-    let monitor = if stage == Stage::Done { Millis(0) } else { update_spec.monitor };
-    let replicas = replicas(view, containers_by_replica, monitor, jobs_completed);
+    let monitor_period = if stage == Stage::Done { Millis(0) } else { update_spec.monitor };
+    let replicas = replicas(view, containers_by_replica, monitor_period, jobs_completed);
     let tolerated_failures =
         tolerated_failures(view, containers_by_replica, update_spec, replicas.len());
     let mut budget = Budget::new(&replicas, update_spec, stage, tolerated_failures);
@@ -398,15 +405,17 @@ pub(super) fn progress(
         // The rule of the group decides when a member stops.
         budget = Budget { stops: replicas.len(), is_group: true, ..budget };
     }
-    let delay = remaining_delay(&replicas, update_spec, monitor, stage);
+    let delay = remaining_delay(&replicas, update_spec, monitor_period, stage);
     if delay.is_some() {
         budget.starts = 0;
     }
-    let updates =
-        replicas.iter().map(|replica| (replica.replica, budget.permit(replica, monitor))).collect();
+    let updates = replicas
+        .iter()
+        .map(|replica| (replica.replica, budget.permit(replica, monitor_period)))
+        .collect();
     Progress {
         updates,
-        wake: wake(view, containers_by_replica, monitor).into_iter().chain(delay).min(),
+        wake: wake(view, containers_by_replica, monitor_period).into_iter().chain(delay).min(),
     }
 }
 
@@ -427,7 +436,7 @@ fn replica_status(
     view: &ServiceView<'_>,
     assignment: Assignment,
     containers: &[ContainerView<'_>],
-    monitor: Millis,
+    monitor_period: Millis,
 ) -> ReplicaStatus {
     let restart = view.spec.deploy.restart;
     let current = containers
@@ -454,7 +463,7 @@ fn replica_status(
     let others_run = containers
         .iter()
         .any(|container| container.alive && container.record.id != current.record.id);
-    let is_stable = current.is_healthy() && current.time_in_state >= monitor;
+    let is_stable = current.is_healthy() && current.time_in_state >= monitor_period;
     if !others_run
         && (is_stable || current.is_done(restart) || view.record.rollout.stage == Stage::Done)
     {
@@ -467,14 +476,16 @@ fn replica_status(
 fn remaining_delay(
     replicas: &[ReplicaProgress],
     update_spec: &UpdateSpec,
-    monitor: Millis,
+    monitor_period: Millis,
     stage: Stage,
 ) -> Option<Millis> {
     if update_spec.delay == Millis(0) || stage == Stage::Done {
         return None;
     }
     let remaining = replicas.iter().filter_map(|progress| match progress.status {
-        ReplicaStatus::Ready(time_in_state) => Some(monitor + update_spec.delay - time_in_state),
+        ReplicaStatus::Ready(time_in_state) => {
+            Some(monitor_period + update_spec.delay - time_in_state)
+        }
         ReplicaStatus::Updating
         | ReplicaStatus::Moving
         | ReplicaStatus::Outdated
@@ -487,7 +498,7 @@ fn remaining_delay(
 fn wake(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
-    monitor: Millis,
+    monitor_period: Millis,
 ) -> Option<Millis> {
     let current = containers_by_replica
         .values()
@@ -495,7 +506,7 @@ fn wake(
         .filter(|container| container.matches_template(&view.record.template));
     let remaining = current
         .filter(|container| container.is_healthy())
-        .map(|container| monitor - container.time_in_state);
+        .map(|container| monitor_period - container.time_in_state);
     remaining.filter(|millis| *millis != Millis(0)).min()
 }
 

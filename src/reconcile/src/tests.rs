@@ -123,7 +123,7 @@ fn service_view<'a>(
         spec,
         extension: &NO_EXTENSION,
         is_global: false,
-        uses_overlay: false,
+        uses_mesh: false,
         writes_local_volumes: false,
         assignments,
         unplaced: vec![],

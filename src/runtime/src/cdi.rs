@@ -23,8 +23,8 @@ pub(super) const DYNAMIC_DIR: &str = "/var/run/cdi";
 /// The prefix of the names of the specs that Fizz writes for Podman.
 pub(super) const OWN_FILE_PREFIX: &str = "fizz-podman-";
 
-/// The name of the spec that Fizz writes for Docker's hook.
-pub(super) const HOOK_FILE: &str = "fizz-mesh.json";
+/// The name of the spec that Fizz writes for the OCI hook.
+pub(super) const OCI_HOOK_FILE: &str = "fizz-mesh.json";
 
 /// The largest spec, and the most specs of a directory.
 const SPEC_BYTES_MAX: u64 = 1 << 20;
@@ -170,7 +170,7 @@ fn spec_files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let others = entries.filter(|entry| {
         let name = entry.file_name();
-        name != HOOK_FILE && !name.to_string_lossy().starts_with(OWN_FILE_PREFIX)
+        name != OCI_HOOK_FILE && !name.to_string_lossy().starts_with(OWN_FILE_PREFIX)
     });
     let mut paths: Vec<PathBuf> =
         others.map(|entry| entry.path()).filter(|path| is_spec_file(path)).collect();

@@ -37,7 +37,9 @@ pub use contract::{
     SandboxRequest, Session, SessionInput, SessionOutput, StreamKind, VolumeInfo, anonymous_mounts,
     is_anonymous_volume, labels, loopback_registry,
 };
-pub use docker::{BuildConfinement, Docker, Flavour, Hook, InspectedContainer, Neighbour};
+pub use docker::{
+    BuildConfinement, Docker, Flavour, InspectedContainer, OciHook, RunningContainer,
+};
 pub use find::find;
 pub use fizz_io::credential_helper;
 pub use fizz_model::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};

@@ -177,22 +177,22 @@ impl PlacementRules {
         }
     }
 
-    /// The rules in a project with overlay networks, where published ports need no host port.
+    /// The rules in a project in the mesh, where published ports need no host port.
     #[must_use]
     pub fn with_overlay(self, spec: &ServiceSpec) -> Self {
         Self { resource_claim: Arc::new(resource_claim(spec, true)), ..self }
     }
 
-    /// The rules with those that follow from the service's extension. `overlay`: whether the project has overlay networks.
+    /// The rules with those that follow from the service's extension. `uses_mesh`: whether the project uses the mesh.
     #[must_use]
     #[doc(hidden)]
     pub fn with_extension(
         mut self,
         extension: &ServiceExtension,
         project: &ProjectSpec,
-        overlay: bool,
+        uses_mesh: bool,
     ) -> Self {
-        if overlay {
+        if uses_mesh {
             let networks = extension.engine_network_specs(project);
             self.engine_networks = networks.map(|network| network.name.clone()).collect();
         }
@@ -532,9 +532,9 @@ fn affinities_of(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<ServiceN
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// The resources that one container of a service uses. Only reservations count, not limits.
-fn resource_claim(spec: &ServiceSpec, overlay: bool) -> ResourceClaim {
+fn resource_claim(spec: &ServiceSpec, uses_mesh: bool) -> ResourceClaim {
     let ResourceLimits { reserved_nano_cpus, reserved_memory_bytes, .. } = spec.container.resources;
-    let fixed_ports = spec.container.host_ports(overlay).map(|(published, port)| HostPort {
+    let fixed_ports = spec.container.host_ports(uses_mesh).map(|(published, port)| HostPort {
         address: published.host_ip,
         port,
         protocol: published.protocol,

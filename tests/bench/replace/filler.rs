@@ -36,7 +36,7 @@ pub(crate) const MEMBERS: usize = 16;
 const BLOCKS_PER_MEMBER: usize = 3;
 
 /// The prefix length of the default `network.overlay`.
-const OVERLAY_PREFIX: u8 = 16;
+const MESH_PREFIX: u8 = 16;
 
 /// The members get unused addresses in the lab's network, from this many after that of the real node.
 const ADDRESS_OFFSET: u32 = 100;
@@ -78,8 +78,8 @@ impl Filler {
         let (_, node) = state.members().next().unwrap();
         let mesh = node.mesh.as_ref().expect("the node is not in the mesh");
         let (own_block, claimed_at) = mesh.claims.first_key_value().unwrap();
-        let overlay = Ipv4Net::new(own_block.network(), OVERLAY_PREFIX).unwrap().trunc();
-        let all_blocks = overlay.subnets(own_block.prefix_len()).unwrap();
+        let mesh_range = Ipv4Net::new(own_block.network(), MESH_PREFIX).unwrap().trunc();
+        let all_blocks = mesh_range.subnets(own_block.prefix_len()).unwrap();
         let free_blocks: Vec<Ipv4Net> =
             all_blocks.filter(|block| !mesh.claims.contains_key(block)).collect();
         let Some(SocketAddr::V4(own_address)) = node.address else {

@@ -15,8 +15,8 @@ use fizz_node::{
 use serde_json::{Value, json};
 
 use super::{
+    engine_inventory::EngineInventory,
     existing_networks::{ExistingNetworks, devices_of, unknown_network},
-    neighbours::Neighbourhood,
 };
 use crate::app::App;
 
@@ -34,7 +34,7 @@ pub(super) struct Findings {
 /// definitions as they are.
 pub(super) async fn decide(
     app: &App,
-    neighbourhood: &Neighbourhood,
+    inventory: &EngineInventory,
     request: &mut DeployRequest,
 ) -> Findings {
     let mut networks = request.model["networks"].as_object().into_iter().flat_map(|it| it.values());
@@ -46,7 +46,7 @@ pub(super) async fn decide(
     let Ok(project) = ParsedCompose::parse(&request.model).map(|it| it.extended_project()) else {
         return Findings::default();
     };
-    let existing = neighbourhood.networks(app, &project).await;
+    let existing = inventory.networks(app, &project).await;
     record_decisions(&app.backend.view(), &project, existing, &mut request.model)
 }
 

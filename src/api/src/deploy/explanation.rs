@@ -9,8 +9,8 @@ use fizz_node::{DeploymentPlan, FieldError, NodeView, standby_copy_warning};
 use fizz_wire as wire;
 
 use super::{
-    admission::Admitted, existing_volumes::ExistingVolumes, http_checks, neighbours::Neighbourhood,
-    rewrite::Notes, traefik_names,
+    admission::Admitted, engine_inventory::EngineInventory, existing_volumes::ExistingVolumes,
+    http_checks, rewrite::Notes, traefik_names,
 };
 use crate::{
     app::App,
@@ -72,11 +72,11 @@ impl Explanation {
     pub(super) async fn check_traefik_names(
         &mut self,
         app: &App,
-        neighbourhood: &Neighbourhood,
+        inventory: &EngineInventory,
         admitted: &Admitted,
     ) {
         if let Some(spec) = admitted.spec() {
-            self.add_warnings(traefik_names::warnings(app, neighbourhood, spec).await);
+            self.add_warnings(traefik_names::warnings(app, inventory, spec).await);
         }
     }
 

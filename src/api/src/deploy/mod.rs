@@ -16,7 +16,7 @@ mod explanation;
 mod generated_secrets;
 mod http_checks;
 pub(crate) mod moving_in;
-mod neighbours;
+mod engine_inventory;
 mod networks;
 mod placeholders;
 mod preflight;
@@ -35,9 +35,9 @@ use fizz_wire as wire;
 
 use self::{
     admission::{Admitted, Rejected, Verdict},
+    engine_inventory::EngineInventory,
     existing_volumes::ExistingVolumes,
     explanation::Explanation,
-    neighbours::Neighbourhood,
     surroundings::Surroundings,
 };
 use crate::{
@@ -56,11 +56,11 @@ pub(crate) async fn deploy(
     if adopt {
         trust.require_trusted("adopting Docker Compose containers")?;
     }
-    let neighbourhood = Neighbourhood::new(trust);
-    let (project, request, notes) = rewrite::rewrite(app, trust, &neighbourhood, deploy).await?;
+    let inventory = EngineInventory::new(trust);
+    let (project, request, notes) = rewrite::rewrite(app, trust, &inventory, deploy).await?;
     let verdict = admission::authorize(app, trust, &project, request).await?;
     let explanation = Explanation::new(project, notes);
-    let deployment = Deployment { app, adopt, neighbourhood, explanation };
+    let deployment = Deployment { app, adopt, inventory, explanation };
     match verdict {
         Verdict::Admitted(admitted) => deployment.carry_out(admitted).await,
         Verdict::Rejected(rejected) => deployment.plan_with_violations(rejected).await,
@@ -72,7 +72,7 @@ struct Deployment<'a> {
     app: &'a App,
     /// Whether it replaces containers of Docker Compose.
     adopt: bool,
-    neighbourhood: Neighbourhood,
+    inventory: EngineInventory,
     explanation: Explanation,
 }
 
@@ -81,16 +81,16 @@ impl Deployment<'_> {
         let Self { app, adopt, .. } = self;
         let (surroundings, existing) = self.survey(admitted.spec(), admitted.request()).await?;
         admitted.set_surroundings(surroundings);
-        let losses = moving_in::errors(app, &self.neighbourhood, &admitted, adopt).await?;
+        let losses = moving_in::errors(app, &self.inventory, &admitted, adopt).await?;
         let event = app.backend.events.last();
         let mut planned = submit_with_networks(app, &admitted).await?;
         let errors = preflight::check(app, &admitted, &planned).await;
         planned.errors.extend(errors);
 
-        let Self { neighbourhood, mut explanation, .. } = self;
+        let Self { inventory, mut explanation, .. } = self;
         explanation.check_traffic(app, &admitted, &planned).await;
         if adopt {
-            explanation.check_traefik_names(app, &neighbourhood, &admitted).await;
+            explanation.check_traefik_names(app, &inventory, &admitted).await;
         }
         explanation.check_standby_copies(admitted.spec());
         explanation.compare_volumes(&admitted, &existing);
@@ -99,7 +99,7 @@ impl Deployment<'_> {
             if let Some(spec) = &admitted.extended_project()
                 && losses.is_empty()
             {
-                explanation.add_warnings(shadowed_names::warnings(app, &neighbourhood, spec).await);
+                explanation.add_warnings(shadowed_names::warnings(app, &inventory, spec).await);
                 engine_networks::correct_image_nodes(&app.backend.view(), spec, &mut planned);
             }
         }

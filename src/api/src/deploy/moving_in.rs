@@ -11,10 +11,10 @@ use fizz_model::{
     spec::{ExtendedProject, NetworkMode, NetworkSpec, ProjectSpec, ServiceSpec, ThirdPartyProxy},
 };
 use fizz_node::{DeployRequest, ENGINE_NETWORKS, FieldError, Refusal};
-use fizz_runtime::{Neighbour, labels};
+use fizz_runtime::{RunningContainer, labels};
 
 use super::{
-    admission::Admitted, existing_networks::unknown_network, neighbours::Neighbourhood,
+    admission::Admitted, engine_inventory::EngineInventory, existing_networks::unknown_network,
     shadowed_names, submit,
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
 /// The drivers whose containers have addresses on the local network.
 const LAN_DRIVERS: [&str; 2] = ["ipvlan", "macvlan"];
 
-/// How containers get the hook.
+/// How containers get the OCI hook.
 const AVOID_PAUSE: &str =
     "use Docker 28.2 or later with its default settings and finish any upgrade of Fizz";
 
@@ -37,16 +37,16 @@ const NAMES_MAX: usize = 5;
 struct Move<'a> {
     project: &'a ExtendedProject,
     /// The running containers of other projects and tools.
-    neighbours: &'a [Neighbour],
+    other_containers: &'a [RunningContainer],
     /// Whether containers join networks themselves, and not through a pause container.
-    has_hook: bool,
+    has_oci_hook: bool,
 }
 
 /// The errors for the plan of a deployment that moves running containers to the mesh. Unless it is a dry run, it is refused
 /// if there are any.
 pub(super) async fn errors(
     app: &App,
-    neighbourhood: &Neighbourhood,
+    inventory: &EngineInventory,
     admitted: &Admitted,
     adopt: bool,
 ) -> ApiResult<Vec<FieldError>> {
@@ -60,7 +60,7 @@ pub(super) async fn errors(
     if !will_be_in_mesh(app, request).await? {
         return Ok(vec![]);
     }
-    refuse_losses(find_losses(app, neighbourhood, project).await?, request.dry_run)
+    refuse_losses(find_losses(app, inventory, project).await?, request.dry_run)
 }
 
 /// Whether a project is in the mesh after this request. Only the node can tell, so it plans the request.
@@ -75,8 +75,8 @@ pub(crate) async fn check(
     trust: Trust,
     dry_run: bool,
 ) -> ApiResult<Vec<FieldError>> {
-    let neighbourhood = Neighbourhood::new(trust);
-    refuse_losses(find_losses(app, &neighbourhood, project).await?, dry_run)
+    let inventory = EngineInventory::new(trust);
+    refuse_losses(find_losses(app, &inventory, project).await?, dry_run)
 }
 
 fn refuse_losses(errors: Vec<FieldError>, dry_run: bool) -> ApiResult<Vec<FieldError>> {
@@ -87,24 +87,24 @@ fn refuse_losses(errors: Vec<FieldError>, dry_run: bool) -> ApiResult<Vec<FieldE
     Err(Refusal::Conflict(lines.join("\n")).into())
 }
 
-/// Whether new containers may get the hook, if the engine has it. As in the daemon's `may_use_hook`, they do not while there
+/// Whether new containers may get the OCI hook, if the engine has it. As in the daemon's `may_use_oci_hook`, they do not while there
 /// are older members, or during the trial of an upgrade from an older version.
-fn cluster_allows_hook(state: &ClusterState) -> bool {
+fn cluster_allows_oci_hook(state: &ClusterState) -> bool {
     state.supports(ENGINE_NETWORKS).is_ok()
         && state.encoding_version_max() >= ENGINE_NETWORKS.encoding_version
 }
 
 async fn find_losses(
     app: &App,
-    neighbourhood: &Neighbourhood,
+    inventory: &EngineInventory,
     project: &ExtendedProject,
 ) -> ApiResult<Vec<FieldError>> {
-    let Some(engine) = neighbourhood.home_engine(app, project).await? else { return Ok(vec![]) };
-    let neighbours = engine.neighbours.as_slice();
+    let Some(engine) = inventory.home_engine(app, project).await? else { return Ok(vec![]) };
+    let other_containers = engine.other_containers.as_slice();
     let view = app.backend.view();
-    let has_hook = engine.has_hook && cluster_allows_hook(&view.state);
-    let planned = Move { project, neighbours, has_hook };
-    let mut errors = shadowed_names::find(project, neighbours);
+    let has_oci_hook = engine.has_oci_hook && cluster_allows_oci_hook(&view.state);
+    let planned = Move { project, other_containers, has_oci_hook };
+    let mut errors = shadowed_names::find(project, other_containers);
     for (key, network) in &project.networks {
         let is_of_other_project = view
             .projects
@@ -154,7 +154,8 @@ impl Move<'_> {
             ));
         }
         // Fizz's own containers keep reaching those that have moved.
-        let others = self.neighbours.iter().filter(|it| !it.labels.contains_key(labels::NODE));
+        let others =
+            self.other_containers.iter().filter(|it| !it.labels.contains_key(labels::NODE));
         let on_network = others.filter(|it| it.networks.contains(name));
         let names: Vec<&str> = on_network.map(|it| it.name.as_str()).take(NAMES_MAX).collect();
         if names.is_empty() {
@@ -185,7 +186,7 @@ impl Move<'_> {
             return None;
         }
         let kind = proxy_named_by(service)?;
-        let proxy = proxy_name(self.project, self.neighbours, kind)?;
+        let proxy = proxy_name(self.project, self.other_containers, kind)?;
         let lost = format!("{proxy} reads Docker's socket, and would no longer find this service");
         let own_proxy = "or remove that proxy, as Fizz's own reads the same labels";
         if self.project.extension.of(&service.name).engine_networks.is_empty() {
@@ -194,7 +195,7 @@ impl Move<'_> {
                  {own_proxy}"
             ));
         }
-        if self.has_hook && service.container.oci_runtime.is_none() {
+        if self.has_oci_hook && service.container.oci_runtime.is_none() {
             return None;
         }
         // Traefik follows a container to its pause container, but finds no ports there.
@@ -215,12 +216,12 @@ impl Move<'_> {
 /// The name of a proxy of this kind in the project or beside it.
 pub(super) fn proxy_name(
     project: &ProjectSpec,
-    neighbours: &[Neighbour],
+    other_containers: &[RunningContainer],
     kind: ThirdPartyProxy,
 ) -> Option<String> {
     let mut services = project.services.values();
     let own = services.find(|it| proxy_of_image(&it.container.image) == Some(kind));
-    let other = neighbours.iter().find(|it| proxy_of_image(&it.image) == Some(kind));
+    let other = other_containers.iter().find(|it| proxy_of_image(&it.image) == Some(kind));
     let own = own.map(|service| format!("service {}", service.name));
     own.or_else(|| other.map(|container| format!("container {}", container.name)))
 }
@@ -256,17 +257,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn containers_get_no_hook_while_an_older_version_may_run() {
+    fn containers_get_no_oci_hook_while_an_older_version_may_run() {
         let older = EncodingVersion(ENGINE_NETWORKS.encoding_version.0 - 1);
         let mut state = ClusterState::new(WriterId(1));
-        assert!(cluster_allows_hook(&state));
+        assert!(cluster_allows_oci_hook(&state));
         let in_trial = ClusterState::new(WriterId(1)).with_encoding_version_max(older);
-        assert!(!cluster_allows_hook(&in_trial));
+        assert!(!cluster_allows_oci_hook(&in_trial));
         let member = NodeRecord {
             version: older.advertised_version("0"),
             ..NodeRecord::without_machine_facts("b".parse().unwrap(), NodeState::Alive, WallTime(0))
         };
         drop(state.write_change(Change::Node(NodeId(2), Some(Arc::new(member))), WallTime(1)));
-        assert!(!cluster_allows_hook(&state));
+        assert!(!cluster_allows_oci_hook(&state));
     }
 }

@@ -25,7 +25,7 @@ pub(super) async fn create(app: &App, admitted: &Admitted) -> ApiResult<Vec<Stri
         return Ok(vec![]);
     }
     let planned = submit::plan(app, admitted.request().clone()).await?;
-    // Overlay networks span the nodes, and are not created by the container runtime.
+    // Networks of the mesh span the nodes, and are not created by the container runtime.
     if planned.overlay {
         return Ok(vec![]);
     }

@@ -11,7 +11,7 @@ use fizz_node::{
 use fizz_wire as wire;
 
 use super::{
-    engine_networks, generated_secrets, http_checks, moving_in, neighbours::Neighbourhood,
+    engine_inventory::EngineInventory, engine_networks, generated_secrets, http_checks, moving_in,
     placeholders, request::deploy_request,
 };
 use crate::{
@@ -35,7 +35,7 @@ pub(super) struct Notes {
 pub(super) async fn rewrite(
     app: &App,
     trust: Trust,
-    neighbourhood: &Neighbourhood,
+    inventory: &EngineInventory,
     mut deploy: wire::Deploy,
 ) -> ApiResult<(ProjectName, DeployRequest, Notes)> {
     if let Some(delivery) = &app.delivery {
@@ -62,7 +62,7 @@ pub(super) async fn rewrite(
     warnings.extend(secret_warnings);
     warnings.extend(image_warnings);
     let engine_findings = match trust {
-        Trust::Trusted => engine_networks::decide(app, neighbourhood, &mut request).await,
+        Trust::Trusted => engine_networks::decide(app, inventory, &mut request).await,
         // It may not use external networks.
         Trust::Confined(_) => engine_networks::Findings::default(),
     };

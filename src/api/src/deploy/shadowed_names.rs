@@ -5,9 +5,9 @@
 
 use fizz_model::spec::{ExtendedProject, ServiceSpec};
 use fizz_node::FieldError;
-use fizz_runtime::{Neighbour, labels};
+use fizz_runtime::{RunningContainer, labels};
 
-use super::neighbours::Neighbourhood;
+use super::engine_inventory::EngineInventory;
 use crate::{app::App, problem::ApiResult};
 
 /// The labels in which Compose and Fizz name a container's service, which is one of its names on all its networks.
@@ -16,18 +16,21 @@ const SERVICE_LABELS: [&str; 2] = [labels::COMPOSE_SERVICE, labels::SERVICE];
 /// The warnings for a project in the mesh, as far as this node's engine tells.
 pub(super) async fn warnings(
     app: &App,
-    neighbourhood: &Neighbourhood,
+    inventory: &EngineInventory,
     project: &ExtendedProject,
 ) -> Vec<FieldError> {
     if project.extension.services.values().all(|service| service.engine_networks.is_empty()) {
         return vec![];
     }
-    warnings_for(project, neighbourhood.containers(app, project).await)
+    warnings_for(project, inventory.containers(app, project).await)
 }
 
-fn warnings_for(project: &ExtendedProject, listed: ApiResult<&[Neighbour]>) -> Vec<FieldError> {
+fn warnings_for(
+    project: &ExtendedProject,
+    listed: ApiResult<&[RunningContainer]>,
+) -> Vec<FieldError> {
     match listed {
-        Ok(neighbours) => find(project, neighbours),
+        Ok(other_containers) => find(project, other_containers),
         Err(error) => {
             let message = format!(
                 "could not check whether other containers on Docker's networks hide the names of this project's services \
@@ -39,21 +42,25 @@ fn warnings_for(project: &ExtendedProject, listed: ApiResult<&[Neighbour]>) -> V
 }
 
 /// The names that these other containers take from the project's services.
-pub(super) fn find(project: &ExtendedProject, neighbours: &[Neighbour]) -> Vec<FieldError> {
+pub(super) fn find(
+    project: &ExtendedProject,
+    other_containers: &[RunningContainer],
+) -> Vec<FieldError> {
     let mut problems = vec![];
     for client in project.services.values() {
         for network in project.extension.of(&client.name).engine_network_specs(project) {
-            let on_network = neighbours.iter().filter(|it| it.networks.contains(&network.name));
-            for neighbour in on_network {
+            let on_network =
+                other_containers.iter().filter(|it| it.networks.contains(&network.name));
+            for other in on_network {
                 let mut servers =
                     project.services.values().filter(|it| share_mesh_network(project, client, it));
-                let Some(server) = servers.find(|it| has_name(neighbour, it.name.as_str())) else {
+                let Some(server) = servers.find(|it| has_name(other, it.name.as_str())) else {
                     continue;
                 };
                 let message = format!(
                     "`{}` leads to container {} on Docker's network `{}`, and not to this project's service; rename one of \
                      them, or take one off that network",
-                    server.name, neighbour.name, network.name
+                    server.name, other.name, network.name
                 );
                 problems.push(FieldError::new(
                     &["services", client.name.as_str(), "networks"],
@@ -77,7 +84,7 @@ fn share_mesh_network(
     shared.peek().is_some() && shared.all(|(key, _)| !engine_networks.contains(key))
 }
 
-fn has_name(container: &Neighbour, name: &str) -> bool {
+fn has_name(container: &RunningContainer, name: &str) -> bool {
     let mut services = SERVICE_LABELS.iter().filter_map(|label| container.labels.get(*label));
     container.name == name || services.any(|service| service == name)
 }
@@ -107,13 +114,13 @@ mod tests {
             },
         });
         let project = ParsedCompose::parse(&model).unwrap().extended_project();
-        let neighbours = [Neighbour {
+        let other_containers = [RunningContainer {
             name: "db".to_owned(),
             image: "other".to_owned(),
             labels: BTreeMap::new(),
             networks: BTreeSet::from(["proxy".to_owned()]),
         }];
-        let hidden = warnings_for(&project, Ok(neighbours.as_slice()));
+        let hidden = warnings_for(&project, Ok(other_containers.as_slice()));
         assert_eq!(hidden.len(), 1, "{hidden:?}");
         assert!(hidden[0].message.starts_with("`db` leads to container db"), "{hidden:?}");
         let failed = warnings_for(&project, Err(ApiError::Conflict("no answer".to_owned())));

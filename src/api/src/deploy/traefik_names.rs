@@ -6,15 +6,15 @@ use fizz_model::spec::{ProjectSpec, ThirdPartyProxy};
 use fizz_node::FieldError;
 
 use super::{
+    engine_inventory::EngineInventory,
     moving_in::{proxy_name, proxy_named_by},
-    neighbours::Neighbourhood,
 };
 use crate::app::App;
 
 /// The warnings for a project that replaces containers of Compose, unless this node is known to have no Traefik.
 pub(super) async fn warnings(
     app: &App,
-    neighbourhood: &Neighbourhood,
+    inventory: &EngineInventory,
     project: &ProjectSpec,
 ) -> Vec<FieldError> {
     let mut warnings = vec![];
@@ -26,8 +26,8 @@ pub(super) async fn warnings(
         }
     }
     if !warnings.is_empty()
-        && let Ok(neighbours) = neighbourhood.containers(app, project).await
-        && proxy_name(project, neighbours, ThirdPartyProxy::Traefik).is_none()
+        && let Ok(other_containers) = inventory.containers(app, project).await
+        && proxy_name(project, other_containers, ThirdPartyProxy::Traefik).is_none()
     {
         return vec![];
     }

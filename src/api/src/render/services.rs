@@ -71,11 +71,11 @@ pub(crate) fn service(
         }
     };
     // `update_config.monitor` of the Compose file.
-    let monitor =
+    let monitor_period =
         spec.map_or(UpdateSpec::default().monitor, |spec| record.update_spec(&spec.deploy).monitor);
     let failing = current().filter(|container| {
         let time_in_state = Millis(now.0.saturating_sub(container.state_since.0));
-        container.is_failing(time_in_state, monitor)
+        container.is_failing(time_in_state, monitor_period)
     });
     let failed = record.rollout.last_failure.as_ref().map(|(revision, why)| wire::FailedChange {
         revision: revision.to_string(),

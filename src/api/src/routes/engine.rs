@@ -3,7 +3,7 @@
 
 use axum::{Json, extract::State, http::HeaderMap};
 use fizz_model::NodeId;
-use fizz_runtime::{Neighbour, labels};
+use fizz_runtime::{RunningContainer, labels};
 use fizz_wire::{EngineContainer, EngineContents};
 
 use crate::{access::rights::ADMIN, app::App, members::fan_out, problem::ApiResult, table::Route};
@@ -40,7 +40,9 @@ async fn show(State(app): State<App>) -> ApiResult<Json<EngineContents>> {
     }))
 }
 
-fn render(Neighbour { name, image, mut labels, networks }: Neighbour) -> EngineContainer {
+fn render(
+    RunningContainer { name, image, mut labels, networks }: RunningContainer,
+) -> EngineContainer {
     labels.retain(|label, _| SHOWN_LABELS.contains(&label.as_str()));
     EngineContainer { name, image, labels, networks }
 }

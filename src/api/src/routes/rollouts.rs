@@ -7,8 +7,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use fizz_node::{
-    MigrateToOverlayRequest, Refusal, Request, Response as NodeResponse, RollbackRequest,
-    RolloutVerb, last_version_with_data, rollback_target, snapshots_of_version,
+    MigrateToMeshRequest, Refusal, Request, Response as NodeResponse, RollbackRequest, RolloutVerb,
+    last_version_with_data, rollback_target, snapshots_of_version,
 };
 use fizz_wire as wire;
 use serde::Deserialize;
@@ -96,7 +96,7 @@ async fn choose_version_with_data(app: &App, request: &mut RollbackRequest) -> A
     volume_reverts::check_snapshots(app, &snapshots_of_version(state, (&key, &record))?).await
 }
 
-/// Migrates a deployment's networks to overlay networks, which span all nodes.
+/// Moves a deployment's networks to the mesh, which spans all nodes.
 pub(super) async fn migrate(
     State(app): State<App>,
     trust: Trust,
@@ -113,7 +113,7 @@ pub(super) async fn migrate(
         // The plan of a migration has no errors, so its dry run is refused, too.
         moving_in::check(&app, spec, trust, false).await?;
     }
-    let request = Request::Migrate(MigrateToOverlayRequest { project: name, if_version, dry_run });
+    let request = Request::Migrate(MigrateToMeshRequest { project: name, if_version, dry_run });
     apply(&app, project, request, dry_run).await
 }
 

@@ -1,5 +1,5 @@
 //! `fizz network`: the networks of projects. `migrate` changes a project's networks from local ones on one node to
-//! overlay networks, which span all nodes.
+//! those of the mesh, which span all nodes.
 
 use clap::{Args, Subcommand};
 use fizz_wire::Migrate;

@@ -8,7 +8,7 @@ use fizz_model::git::default_folder;
 use serde_json::Value;
 
 use super::{
-    Project, StandIn, check_for_overlay,
+    Project, StandIn, check_for_mesh,
     commit_mounts::{MountWriter, MountedFiles},
     mount_forms::{Form, MountRules, RelativeMount},
     position,
@@ -85,9 +85,9 @@ impl Project {
         if rules.has_file_sets {
             // Unlike with `fizz up`, no tracked file is too large to be sent.
             let mut ignored = self.warnings.empty_for_same_files();
-            check_for_overlay(&self.tree, &mut ignored);
+            check_for_mesh(&self.tree, &mut ignored);
             support::check_project_files(&self.tree, &export.root, &|_| None, &mut ignored);
-            self.ignored_with_overlay = ignored;
+            self.ignored_with_mesh = ignored;
         }
         self.project_files = ProjectFiles::default();
         self.files = self.files.iter().map(|file| rebase(file, &base, folder).into()).collect();

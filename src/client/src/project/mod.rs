@@ -92,11 +92,11 @@ pub struct Project {
     pub(crate) project_files: ProjectFiles,
     /// The warnings about the files.
     pub warnings: Problems,
-    /// Warnings about the Compose keys that Fizz ignores if the project has overlay networks, which span the nodes.
-    /// Only the daemon knows whether it has.
-    pub(crate) ignored_with_overlay: Problems,
+    /// Warnings about the Compose keys that Fizz ignores if the project uses the mesh, which spans the nodes.
+    /// Only the daemon knows whether it does.
+    pub(crate) ignored_with_mesh: Problems,
     /// The same warnings if the project's networks do not span the nodes.
-    pub(crate) ignored_without_overlay: Problems,
+    pub(crate) ignored_without_mesh: Problems,
     /// The services whose profiles are inactive.
     pub(crate) inactive: Vec<String>,
     /// The new names of built images, by the names that the files have.
@@ -149,10 +149,10 @@ impl Project {
             mut problems,
             ..
         } = loaded;
-        let mut ignored_with_overlay = problems.empty_for_same_files();
-        let mut ignored_without_overlay = problems.empty_for_same_files();
-        check_for_overlay(&model, &mut ignored_with_overlay);
-        support::check_without_overlay(&model, &mut ignored_without_overlay);
+        let mut ignored_with_mesh = problems.empty_for_same_files();
+        let mut ignored_without_mesh = problems.empty_for_same_files();
+        check_for_mesh(&model, &mut ignored_with_mesh);
+        support::check_without_mesh(&model, &mut ignored_without_mesh);
         decode::inline_config_contents(&mut model, contents, &content_variables, &mut problems);
         decode::inline_seccomp_profiles(&mut model, contents, &mut problems);
         let secrets = decode::secret_values(&model, contents, &content_variables, &mut problems);
@@ -166,12 +166,12 @@ impl Project {
             &model,
             &on_node,
             &|path: &str| project_files.why_not_sent(path),
-            &mut ignored_with_overlay,
+            &mut ignored_with_mesh,
         );
         if is_strict {
             problems.make_strict();
-            ignored_with_overlay.make_strict();
-            ignored_without_overlay.make_strict();
+            ignored_with_mesh.make_strict();
+            ignored_without_mesh.make_strict();
         }
         let spec = match spec {
             Some(spec) if !problems.has_errors() => spec,
@@ -199,8 +199,8 @@ impl Project {
             secrets,
             project_files,
             warnings,
-            ignored_with_overlay,
-            ignored_without_overlay,
+            ignored_with_mesh,
+            ignored_without_mesh,
             renamed_images: BTreeMap::new(),
             inactive: inactive_services,
         })
@@ -214,7 +214,7 @@ impl Project {
 
     /// The daemon's errors about the project, with their positions in the files.
     fn locate_errors(&self, errors: &[PlanError]) -> Problems {
-        let mut problems = self.ignored_without_overlay.empty_for_same_files();
+        let mut problems = self.ignored_without_mesh.empty_for_same_files();
         for PlanError { path, message } in errors {
             problems.error(position(&self.tree, path), to_path(path), message);
         }
@@ -223,7 +223,7 @@ impl Project {
 
     /// The daemon's warnings, with their positions in the files.
     pub fn locate_warnings(&self, warnings: &[PlanError]) -> Problems {
-        let mut problems = self.ignored_without_overlay.empty_for_same_files();
+        let mut problems = self.ignored_without_mesh.empty_for_same_files();
         problems.add_as_warnings(&self.locate_errors(warnings));
         problems
     }
@@ -286,10 +286,10 @@ impl Project {
 }
 
 /// Warns about the keys that work differently if the project's networks span the nodes.
-fn check_for_overlay(model: &Node, problems: &mut Problems) {
+fn check_for_mesh(model: &Node, problems: &mut Problems) {
     support::check_engine_socket(model, problems);
     support::check_host_access(model, problems);
-    support::check_with_overlay(model, problems);
+    support::check_with_mesh(model, problems);
 }
 
 /// A local folder as the sources of bind mounts name it.

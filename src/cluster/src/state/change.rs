@@ -173,7 +173,7 @@ pub enum ChangedRecord<'a> {
     Secret(&'a SecretPath),
     /// A container's record.
     Container(ContainerId),
-    /// An allocated address of the overlay.
+    /// An allocated address of the mesh.
     Address(&'a IpAllocation),
     /// The cluster's upgrade.
     Upgrade,

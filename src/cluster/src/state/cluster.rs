@@ -420,7 +420,7 @@ impl ClusterState {
         self.services().from(first).take_while(move |(key, _)| key.project == *project)
     }
 
-    /// Whether a project has overlay networks, which span the nodes.
+    /// Whether a project uses the mesh, which spans the nodes.
     #[must_use]
     pub fn uses_overlay(&self, project: &ProjectName) -> bool {
         self.deployments().get(project).is_some_and(|deployment| deployment.overlay)

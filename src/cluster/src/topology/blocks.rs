@@ -1,4 +1,4 @@
-//! The assignment of blocks to nodes. A block is a subnet of the overlay network, like a node's pod CIDR in Kubernetes.
+//! The assignment of blocks to nodes. A block is a subnet of the mesh's range, like a node's pod CIDR in Kubernetes.
 //!
 //! There is no central allocator. A node claims a free block in its own record, waits until the claim has had time to
 //! reach the other nodes, and then uses the block. During a partition, two nodes may claim the same block. Then the older
@@ -35,7 +35,7 @@ pub struct Blocks {
 
 impl Blocks {
     /// Assigns the blocks by the claims. Claims to subnets that are not blocks of the plan, and those beyond a node's limit,
-    /// are ignored, so that a faulty node cannot claim the whole overlay.
+    /// are ignored, so that a faulty node cannot claim the whole range.
     #[must_use]
     pub fn from_claims(plan: &AddressLayout, claims: impl IntoIterator<Item = BlockClaim>) -> Self {
         let mut by_node: BTreeMap<NodeId, Vec<BlockClaim>> = BTreeMap::new();

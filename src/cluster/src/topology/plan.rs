@@ -1,10 +1,10 @@
 //! The cluster's address plan: its ranges, and the addresses that are derived from ids.
 //!
 //! The addresses of nodes need no allocation: the cluster's id gives a unique local prefix (RFC 4193), and the node's id
-//! gives the rest. A container has an IPv4 address, which is allocated from the overlay network, and an IPv6 address,
+//! gives the rest. A container has an IPv4 address, which is allocated from the mesh's range, and an IPv6 address,
 //! which contains the IPv4 address.
 //!
-//! The overlay is divided into blocks of equal size, which nodes claim for their containers.
+//! The range is divided into blocks of equal size, which nodes claim for their containers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -15,10 +15,10 @@ use sha2::{Digest, Sha256};
 /// The longest prefix of a block. A /29 still has addresses for five containers.
 const NODE_PREFIX_MAX: u8 = 29;
 
-/// The least number of blocks in an overlay, so that every node of a small cluster gets one.
+/// The least number of blocks in a range, so that every node of a small cluster gets one.
 const BLOCKS_MIN: u32 = 16;
 
-/// The largest number of blocks in an overlay. The search for a free block takes longer with more of them.
+/// The largest number of blocks in a range. The search for a free block takes longer with more of them.
 const BLOCKS_MAX: u32 = 1 << 16;
 
 /// The subnet IDs of nodes and containers in the cluster's prefix (RFC 4193, 3.1).
@@ -28,7 +28,7 @@ const CONTAINER_SUBNET: u16 = 1;
 /// The ranges from which the cluster's addresses come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AddressLayout {
-    overlay: Ipv4Net,
+    mesh_range: Ipv4Net,
     node_prefix: u8,
     cluster_prefix: Ipv6Net,
 }
@@ -36,15 +36,15 @@ pub struct AddressLayout {
 /// Why an address plan is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressPlanError {
-    /// The overlay has host bits set.
+    /// The range has host bits set.
     #[error("network.overlay: {overlay} has host bits set; use {network}")]
     HostBits {
-        /// The configured overlay.
+        /// The configured range.
         overlay: Ipv4Net,
         /// The same without host bits.
         network: Ipv4Net,
     },
-    /// The overlay has public addresses.
+    /// The range has public addresses.
     #[error(
         "network.overlay: {0} is not a private range; use one within 10.0.0.0/8, 172.16.0.0/12, \
          192.168.0.0/16 or 100.64.0.0/10"
@@ -61,7 +61,7 @@ pub enum AddressPlanError {
          {BLOCKS_MIN} to {BLOCKS_MAX} blocks"
     )]
     Blocks {
-        /// The overlay.
+        /// The range.
         overlay: Ipv4Net,
         /// The prefix length of a block.
         node_prefix: u8,
@@ -85,24 +85,27 @@ impl AddressLayout {
     /// The plan of a cluster.
     pub fn new(
         cluster: ClusterId,
-        overlay: Ipv4Net,
+        mesh_range: Ipv4Net,
         node_prefix: u8,
     ) -> Result<Self, AddressPlanError> {
-        if overlay.trunc() != overlay {
-            return Err(AddressPlanError::HostBits { overlay, network: overlay.trunc() });
+        if mesh_range.trunc() != mesh_range {
+            return Err(AddressPlanError::HostBits {
+                overlay: mesh_range,
+                network: mesh_range.trunc(),
+            });
         }
-        if !is_private(overlay) {
-            return Err(AddressPlanError::Public(overlay));
+        if !is_private(mesh_range) {
+            return Err(AddressPlanError::Public(mesh_range));
         }
         if node_prefix > NODE_PREFIX_MAX {
             return Err(AddressPlanError::BlockTooSmall(node_prefix));
         }
-        let bits = u32::from(node_prefix.saturating_sub(overlay.prefix_len()));
-        let blocks = if node_prefix < overlay.prefix_len() { 0 } else { 1_u64 << bits };
+        let bits = u32::from(node_prefix.saturating_sub(mesh_range.prefix_len()));
+        let blocks = if node_prefix < mesh_range.prefix_len() { 0 } else { 1_u64 << bits };
         if !(u64::from(BLOCKS_MIN)..=u64::from(BLOCKS_MAX)).contains(&blocks) {
-            return Err(AddressPlanError::Blocks { overlay, node_prefix, blocks });
+            return Err(AddressPlanError::Blocks { overlay: mesh_range, node_prefix, blocks });
         }
-        Ok(Self { overlay, node_prefix, cluster_prefix: cluster_prefix(cluster) })
+        Ok(Self { mesh_range, node_prefix, cluster_prefix: cluster_prefix(cluster) })
     }
 
     /// Fails if a route of the machine overlaps with the cluster's ranges.
@@ -110,11 +113,11 @@ impl AddressLayout {
         &self,
         routes: impl IntoIterator<Item = IpNet>,
     ) -> Result<(), AddressPlanError> {
-        let ranges = [IpNet::V4(self.overlay), IpNet::V6(self.cluster_prefix)];
+        let ranges = [IpNet::V4(self.mesh_range), IpNet::V6(self.cluster_prefix)];
         for route in routes.into_iter().filter(|network| network.prefix_len() != 0) {
-            for overlay in ranges {
-                if overlay.contains(&route) || route.contains(&overlay) {
-                    return Err(AddressPlanError::RouteConflict { overlay, route });
+            for mesh_range in ranges {
+                if mesh_range.contains(&route) || route.contains(&mesh_range) {
+                    return Err(AddressPlanError::RouteConflict { overlay: mesh_range, route });
                 }
             }
         }
@@ -124,7 +127,7 @@ impl AddressLayout {
     /// The range of the containers' IPv4 addresses.
     #[must_use]
     pub const fn overlay(&self) -> Ipv4Net {
-        self.overlay
+        self.mesh_range
     }
 
     /// The range of the cluster's IPv6 addresses.
@@ -136,13 +139,13 @@ impl AddressLayout {
     /// The number of blocks.
     #[must_use]
     pub fn blocks(&self) -> u32 {
-        1 << (self.node_prefix - self.overlay.prefix_len())
+        1 << (self.node_prefix - self.mesh_range.prefix_len())
     }
 
     /// A block, by its number below [`blocks`](Self::blocks).
     #[must_use]
     pub fn block(&self, number: u32) -> Ipv4Net {
-        let first = u32::from(self.overlay.network()) | number << (32 - self.node_prefix);
+        let first = u32::from(self.mesh_range.network()) | number << (32 - self.node_prefix);
         Ipv4Net::new_assert(first.into(), self.node_prefix)
     }
 
@@ -157,7 +160,7 @@ impl AddressLayout {
     pub fn has_block(&self, block: Ipv4Net) -> bool {
         block.prefix_len() == self.node_prefix
             && block.trunc() == block
-            && self.overlay.contains(&block)
+            && self.mesh_range.contains(&block)
     }
 
     /// A node's address in the WireGuard mesh between the nodes.
@@ -185,7 +188,7 @@ impl AddressLayout {
         let bits = u128::from(address);
         let low = u32::try_from(bits & u128::from(u32::MAX)).ok()?;
         let address = Ipv4Addr::from(low);
-        (self.v6(address) == Ipv6Addr::from(bits) && self.overlay.contains(&address))
+        (self.v6(address) == Ipv6Addr::from(bits) && self.mesh_range.contains(&address))
             .then_some(address)
     }
 
@@ -202,7 +205,7 @@ impl AddressLayout {
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         match address {
-            IpAddr::V4(address) => self.overlay.contains(&address),
+            IpAddr::V4(address) => self.mesh_range.contains(&address),
             IpAddr::V6(address) => self.cluster_prefix.contains(&address),
         }
     }
@@ -239,8 +242,8 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(7);
 
-    fn plan(overlay: &str, node_prefix: u8) -> Result<AddressLayout, AddressPlanError> {
-        AddressLayout::new(CLUSTER, overlay.parse().unwrap(), node_prefix)
+    fn plan(mesh_range: &str, node_prefix: u8) -> Result<AddressLayout, AddressPlanError> {
+        AddressLayout::new(CLUSTER, mesh_range.parse().unwrap(), node_prefix)
     }
 
     fn default_plan() -> AddressLayout {
@@ -248,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_are_numbered_across_the_overlay() {
+    fn blocks_are_numbered_across_the_range() {
         let plan = default_plan();
         assert_eq!(plan.blocks(), 256);
         assert_eq!(plan.block(0).to_string(), "10.100.0.0/24");
@@ -272,7 +275,7 @@ mod tests {
         assert_eq!(
             plan.v4(plan.v6(Ipv4Addr::new(10, 101, 0, 1))),
             None,
-            "an address outside the overlay"
+            "an address outside the range"
         );
     }
 
@@ -291,7 +294,7 @@ mod tests {
 
     #[test]
     fn invalid_ranges_are_refused_with_a_hint() {
-        for (overlay, node_prefix, hint) in [
+        for (mesh_range, node_prefix, hint) in [
             ("10.100.0.1/16", 24, "use 10.100.0.0/16"),
             ("11.0.0.0/16", 24, "not a private range"),
             ("160.0.0.0/4", 24, "not a private range"),
@@ -300,8 +303,8 @@ mod tests {
             ("10.100.0.0/24", 16, "has 0 blocks"),
             ("10.0.0.0/8", 28, "has 1048576 blocks"),
         ] {
-            let error = plan(overlay, node_prefix).unwrap_err().to_string();
-            assert!(error.contains(hint), "{overlay} /{node_prefix}: {error}");
+            let error = plan(mesh_range, node_prefix).unwrap_err().to_string();
+            assert!(error.contains(hint), "{mesh_range} /{node_prefix}: {error}");
         }
         for private in ["172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10"] {
             assert!(plan(private, 24).is_ok(), "{private}");

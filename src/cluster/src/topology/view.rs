@@ -46,7 +46,7 @@ pub struct Isolation {
     pub internal_only: BTreeSet<Ipv4Addr>,
     /// The local containers without an IPv6 address, as none of their networks has IPv6.
     pub ipv4_only: BTreeSet<Ipv4Addr>,
-    /// The static addresses from Compose files, by network, each with the overlay address of its container.
+    /// The static addresses from Compose files, by network, each with the mesh address of its container.
     pub static_addresses: BTreeMap<NetworkName, BTreeMap<IpAddr, Ipv4Addr>>,
     /// The gateways of all nodes, which are the nodes' own addresses towards containers.
     pub gateways: BTreeSet<Ipv4Addr>,
@@ -288,7 +288,7 @@ impl<'a> TopologyView<'a> {
         self.blocks.address_of(self.state, id)
     }
 
-    /// The container that has a static address on a network, as its overlay address.
+    /// The container that has a static address on a network, as its mesh address.
     pub(super) fn holder_of(&self, network: &NetworkName, address: IpAddr) -> Option<Ipv4Addr> {
         self.static_addresses.get(network)?.get(&address).copied()
     }

@@ -90,7 +90,7 @@ impl TopologyView<'_> {
         services
     }
 
-    /// The DNS servers of a service. The static address of a container is replaced by its overlay address, which is routed on all
+    /// The DNS servers of a service. The static address of a container is replaced by its mesh address, which is routed on all
     /// nodes.
     fn resolvers(
         &self,
@@ -99,8 +99,8 @@ impl TopologyView<'_> {
     ) -> Vec<IpAddr> {
         let mut resolvers = vec![];
         for address in spec.dns.iter().filter_map(|text| text.parse::<IpAddr>().ok()) {
-            let overlay = networks.keys().find_map(|name| self.holder_of(name, address));
-            resolvers.push(overlay.map_or(address, IpAddr::V4));
+            let mesh_address = networks.keys().find_map(|name| self.holder_of(name, address));
+            resolvers.push(mesh_address.map_or(address, IpAddr::V4));
         }
         resolvers
     }

@@ -12,7 +12,7 @@ use fizz_model::{
 };
 use fizz_node::{
     AdmitNodeRequest, CertificateRequest, ChannelRequest, DeployRequest, DeploymentPlan,
-    DownRequest, FederationRequest, KeyRotation, LockRequest, MigrateToOverlayRequest,
+    DownRequest, FederationRequest, KeyRotation, LockRequest, MigrateToMeshRequest,
     PlacementExplanation, Refusal, RollbackRequest, RolloutVerb, RotateSecretRequest, RunRequest,
     ServiceVerb, UpgradeRequest, VolumeRequest, dns::DnsRequest, reboot::RebootRequest,
     sources::SourceRequest,
@@ -32,7 +32,7 @@ released_enum! {
         Rollout(project: ProjectName, services: Vec<ServiceName>, verb: RolloutVerb),
         Rollback(request: Box<RollbackRequest>),
         RollbackWithData(request: Box<RollbackRequest>),
-        Migrate(request: MigrateToOverlayRequest),
+        Migrate(request: MigrateToMeshRequest),
         Explain(service: ServiceKey),
         PlanScale(service: ServiceKey, replicas: u32),
         Rebalance { dry_run: bool },

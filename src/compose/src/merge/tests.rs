@@ -8,14 +8,11 @@ use crate::{
     test_util::{canonical, file_with_service, json_at, problem_lines, to_json, tree},
 };
 
-/// The value under a key of a service, after `overlay` is merged into `base`.
-fn merged_value(base: &str, overlay: &str, key: &str) -> serde_json::Value {
+/// The value under a key of a service, after `later` is merged into `base`.
+fn merged_value(base: &str, later: &str, key: &str) -> serde_json::Value {
     let mut problems = Problems::default();
-    let mut root = merge(
-        canonical(&file_with_service(base)),
-        tree(&file_with_service(overlay)),
-        &mut problems,
-    );
+    let mut root =
+        merge(canonical(&file_with_service(base)), tree(&file_with_service(later)), &mut problems);
     schema::check(&mut root, &mut problems);
     transform::canonical(&mut root, &mut problems);
     transform::split_commands(&mut root, false, &mut problems);
@@ -24,8 +21,8 @@ fn merged_value(base: &str, overlay: &str, key: &str) -> serde_json::Value {
 }
 
 fn assert_merged(cases: &[(&str, &str, &str, serde_json::Value)]) {
-    for (base, overlay, key, expected) in cases {
-        assert_eq!(merged_value(base, overlay, key), *expected, "{base} | {overlay}");
+    for (base, later, key, expected) in cases {
+        assert_eq!(merged_value(base, later, key), *expected, "{base} | {later}");
     }
 }
 
@@ -244,9 +241,9 @@ fn other_values_are_merged_unless_they_are_overridden() {
 #[test]
 fn address_pools_are_merged_by_subnet() {
     let base = "networks: {n: {ipam: {config: [{subnet: a, gateway: g}, {subnet: b}]}}}";
-    let overlay = "networks: {n: {ipam: {config: [{subnet: b, gateway: h}, {subnet: c}]}}}";
+    let later = "networks: {n: {ipam: {config: [{subnet: b, gateway: h}, {subnet: c}]}}}";
     let mut problems = Problems::default();
-    let root = merge(tree(base), tree(overlay), &mut problems);
+    let root = merge(tree(base), tree(later), &mut problems);
     assert_eq!(
         json_at(&root, "networks.n.ipam.config"),
         json!([{"subnet": "a", "gateway": "g"}, {"subnet": "b", "gateway": "h"}, {"subnet": "c"}])
@@ -255,14 +252,14 @@ fn address_pools_are_merged_by_subnet() {
 
 #[test]
 fn types_that_cannot_be_merged_are_errors() {
-    for (base, overlay, path) in [
+    for (base, later, path) in [
         ("ports: [80]", "ports: {a: b}", "services.web.ports"),
         ("deploy: {replicas: 1}", "deploy: [a]", "services.web.deploy"),
         ("labels: {a: b}", "labels: a", "services.web.labels"),
     ] {
         let mut problems = Problems::default();
         let _ =
-            merge(tree(&file_with_service(base)), tree(&file_with_service(overlay)), &mut problems);
+            merge(tree(&file_with_service(base)), tree(&file_with_service(later)), &mut problems);
         assert!(problem_lines(&problems)[0].contains(path), "{problems}");
         assert!(problems.has_errors());
     }
@@ -271,9 +268,9 @@ fn types_that_cannot_be_merged_are_errors() {
 #[test]
 fn a_service_extends_another_by_the_same_rules() {
     let base = tree("{image: a, command: x, environment: [A=1], ports: [80]}");
-    let overlay = tree("{image: b, command: y, environment: {B: 2}, ports: [81]}");
+    let later = tree("{image: b, command: y, environment: {B: 2}, ports: [81]}");
     let mut problems = Problems::default();
-    let service = extend("web", base, overlay, &mut problems);
+    let service = extend("web", base, later, &mut problems);
     assert_eq!(
         to_json(&service),
         json!({"image": "b", "command": "y", "environment": {"A": "1", "B": 2}, "ports": [80, 81]})

@@ -11,7 +11,7 @@ mod confinement;
 mod portability;
 mod honoured;
 mod key;
-mod overlay;
+mod mesh;
 mod table;
 mod value_filter;
 
@@ -38,8 +38,8 @@ pub fn keys() -> BTreeMap<&'static str, Key> {
 
 /// The keys that are ignored if the project's networks span the nodes, with the ignored values and the reason.
 #[must_use]
-pub fn ignored_with_overlay() -> BTreeMap<&'static str, (ValueFilter, &'static str)> {
-    overlay::IGNORED_KEYS
+pub fn ignored_with_mesh() -> BTreeMap<&'static str, (ValueFilter, &'static str)> {
+    mesh::IGNORED_KEYS
         .iter()
         .map(|(path, value_filter, reason)| (*path, (*value_filter, *reason)))
         .collect()
@@ -47,14 +47,14 @@ pub fn ignored_with_overlay() -> BTreeMap<&'static str, (ValueFilter, &'static s
 
 /// Whether a key only has an effect if the project's networks span the nodes.
 #[must_use]
-pub fn is_overlay_only(path: &str) -> bool {
-    overlay::OVERLAY_ONLY_KEYS.contains(&path)
+pub fn is_mesh_only(path: &str) -> bool {
+    mesh::MESH_ONLY_KEYS.contains(&path)
 }
 
 /// Reports the ignored keys as warnings and the refused ones as errors. Keys that only have an effect if the project's
 /// networks span the nodes are not checked.
 pub fn check(root: &Node, problems: &mut Problems) {
-    check_keys(root, |path| !is_overlay_only(path), problems);
+    check_keys(root, |path| !is_mesh_only(path), problems);
 }
 
 /// Reports the ignored and refused keys of `pre_start` steps only.
@@ -63,8 +63,8 @@ pub fn check_init_containers(root: &Node, problems: &mut Problems) {
 }
 
 /// Warns about the keys that have no effect because the project's networks do not span the nodes.
-pub fn check_without_overlay(root: &Node, problems: &mut Problems) {
-    check_keys(root, is_overlay_only, problems);
+pub fn check_without_mesh(root: &Node, problems: &mut Problems) {
+    check_keys(root, is_mesh_only, problems);
 }
 
 /// Checks the keys whose paths `is_checked` accepts, and treats all others as honoured.
@@ -77,8 +77,8 @@ fn check_keys(root: &Node, is_checked: impl Fn(&str) -> bool, problems: &mut Pro
 
 /// Warns about the keys that have no effect because the project's networks span the nodes. There is one warning for
 /// each key, however many networks or services have it.
-pub fn check_with_overlay(root: &Node, problems: &mut Problems) {
-    let ignored = ignored_with_overlay();
+pub fn check_with_mesh(root: &Node, problems: &mut Problems) {
+    let ignored = ignored_with_mesh();
     let keys = table::keys().map(|key| match ignored.get(key.path) {
         Some((value_filter, reason)) => {
             Key { support: Support::Warned(reason), value_filter: *value_filter, ..key }
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_without_effect_on_overlay_networks_are_reported_only_there() {
+    fn keys_without_effect_in_the_mesh_are_reported_only_there() {
         let root = json!({
             "services": {"web": {"networks": {"a": {"mac_address": "02:00:00:00:00:01"}}}},
             "networks": {
@@ -240,13 +240,13 @@ mod tests {
         });
         assert!(check_model(&root).sorted().is_empty());
         let mut problems = Problems::default();
-        check_with_overlay(&to_tree(&root), &mut problems);
+        check_with_mesh(&to_tree(&root), &mut problems);
         let paths: Vec<String> =
             problems.sorted().iter().map(|problem| problem.path.to_string()).collect();
         assert_eq!(paths, ["networks.b.driver", "services.web.networks.a.mac_address"]);
         assert_eq!(problems.to_string().matches("(and 1 more like it)").count(), 1, "{problems}");
         assert!(!problems.has_errors());
-        for (path, (value_filter, _)) in ignored_with_overlay() {
+        for (path, (value_filter, _)) in ignored_with_mesh() {
             let key = keys()[path];
             assert!(
                 matches!(key.support, Support::Honoured | Support::Differs(_)),
@@ -258,7 +258,7 @@ mod tests {
     fn check_model(root: &Json) -> Problems {
         let mut problems = Problems::default();
         check(&to_tree(root), &mut problems);
-        check_without_overlay(&to_tree(root), &mut problems);
+        check_without_mesh(&to_tree(root), &mut problems);
         problems
     }
 

@@ -94,8 +94,8 @@ impl Background {
         if let Some(mesh) = services.mesh.clone() {
             run.graceful("mesh", SHORT, |it| mesh.run(node.clone(), tasks.clone(), it));
         }
-        if let Some(hook) = services.hook.clone() {
-            run.server("attach hook", hook.serve(tasks.clone()));
+        if let Some(oci_hook) = services.oci_hook.clone() {
+            run.server("attach hook", oci_hook.serve(tasks.clone()));
         }
         if let Some(members) = self.members {
             run.server("members", members.run(stream_sender, tasks.clone()));

@@ -51,7 +51,7 @@ const FEDERATION_LISTEN_DEFAULT: SocketAddr =
     SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), LINK_PORT);
 
 /// The defaults of `network.overlay`, `network.node_prefix` and `network.port`.
-const OVERLAY_DEFAULT: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 100, 0, 0), 16);
+const MESH_RANGE_DEFAULT: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 100, 0, 0), 16);
 const NODE_PREFIX_DEFAULT: u8 = 24;
 const NETWORK_PORT_DEFAULT: u16 = 7781;
 
@@ -124,7 +124,7 @@ pub struct NetworkSettings {
     pub overlay: Ipv4Net,
     /// The prefix length of the address block that each node gets from that range.
     pub node_prefix: u8,
-    /// The UDP port of the WireGuard device of the mesh, the overlay network between all nodes.
+    /// The UDP port of the WireGuard device of the mesh, the network between all nodes.
     pub port: u16,
     /// The MTU of the mesh's networks. `None`: it is derived from the host's links.
     pub mtu: Option<u32>,
@@ -234,7 +234,10 @@ impl Config {
             .validate()?,
             network: NetworkSettings {
                 driver: args.network_driver.or(file.network.driver).unwrap_or_default(),
-                overlay: args.network_overlay.or(file.network.overlay).unwrap_or(OVERLAY_DEFAULT),
+                overlay: args
+                    .network_overlay
+                    .or(file.network.overlay)
+                    .unwrap_or(MESH_RANGE_DEFAULT),
                 node_prefix: args
                     .network_node_prefix
                     .or(file.network.node_prefix)

@@ -144,8 +144,8 @@ fn an_error_has_its_position_and_a_hint() {
         let error = load_error(&format!("metrics:\n  listen: {address}\n"));
         assert!(error.starts_with(expected), "{error}");
     }
-    let overlay = load_error("network:\n  overlay: here\n");
-    assert!(overlay.starts_with("config.yaml:2:12: `here` is not a range"), "{overlay}");
+    let invalid = load_error("network:\n  overlay: here\n");
+    assert!(invalid.starts_with("config.yaml:2:12: `here` is not a range"), "{invalid}");
     let public = load_error("network:\n  overlay: 8.8.0.0/16\n");
     assert!(public.contains("not a private range"), "{public}");
     for mtu in ["1279", "70000"] {

@@ -81,7 +81,7 @@ impl ContainerInspector {
             return Ok(Observation::default());
         };
         if matches!(container.state, RuntimeState::Exited { .. })
-            && self.has_overlay_address(&container)
+            && self.has_mesh_address(&container)
         {
             // This must happen before the node learns that the container has exited, as its published ports then
             // forward no more packets of the container.
@@ -92,7 +92,7 @@ impl ContainerInspector {
         Ok(Observation { container: Some(Box::new(container)), image_health })
     }
 
-    fn has_overlay_address(&self, container: &ObservedContainer) -> bool {
+    fn has_mesh_address(&self, container: &ObservedContainer) -> bool {
         container.networks.is_none() && self.view.borrow().address_plan.is_some()
     }
 

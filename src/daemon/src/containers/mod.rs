@@ -1,6 +1,6 @@
 //! This node's containers: carries out what the node decides, and reports what the runtime observes.
 
-pub(crate) mod attach_hook;
+pub(crate) mod oci_hook;
 pub(crate) mod bridged_hosts;
 pub(crate) mod commands;
 pub(crate) mod container_inspector;

@@ -66,7 +66,7 @@ fn required_ports(view: &NodeView, planned: Option<&ProjectSpec>) -> BTreeSet<Ho
     let mut local_service_ports = BTreeSet::new();
     let mut required_ports = BTreeSet::new();
     for (name, project) in &view.projects {
-        let uses_overlay = view.state.uses_overlay(name);
+        let uses_mesh = view.state.uses_overlay(name);
         for (service, spec) in &project.services {
             let key = ServiceKey { project: name.clone(), service: service.clone() };
             let ports = if local_services.contains(&key) {
@@ -74,7 +74,7 @@ fn required_ports(view: &NodeView, planned: Option<&ProjectSpec>) -> BTreeSet<Ho
             } else {
                 &mut required_ports
             };
-            ports.extend(host_ports(&spec.container, uses_overlay));
+            ports.extend(host_ports(&spec.container, uses_mesh));
         }
     }
     let planned = planned.into_iter().flat_map(|project| project.services.values());
@@ -88,7 +88,7 @@ fn may_listen(container: &ContainerRecord) -> bool {
     container.state.is_up() || restarts
 }
 
-fn host_ports(container: &ContainerSpec, uses_overlay: bool) -> impl Iterator<Item = HostPort> {
-    let ports = container.host_ports(uses_overlay);
+fn host_ports(container: &ContainerSpec, uses_mesh: bool) -> impl Iterator<Item = HostPort> {
+    let ports = container.host_ports(uses_mesh);
     ports.map(|(spec, port)| HostPort { address: spec.host_ip, port, protocol: spec.protocol })
 }

@@ -5,7 +5,7 @@ use fizz_model::ContainerId;
 /// The bridge that is the gateway of this node's containers.
 pub(crate) const GATEWAY: &str = "fizz0";
 
-/// The WireGuard device of the mesh, the overlay network between all nodes.
+/// The WireGuard device of the mesh, the network between all nodes.
 pub(crate) const MESH: &str = "fizz-mesh";
 
 /// The prefix of the names of containers' links.

@@ -152,8 +152,8 @@ pub(super) fn runtime_published_ports(
     me: NodeId,
 ) -> BTreeSet<(Protocol, u16)> {
     let containers = view.state.containers_on(me).filter(|container| {
-        let uses_overlay = view.state.uses_overlay(&container.service.project);
-        uses_overlay && !topology.addresses().contains_key(&container.id)
+        let uses_mesh = view.state.uses_overlay(&container.service.project);
+        uses_mesh && !topology.addresses().contains_key(&container.id)
     });
     let ports =
         containers.flat_map(|container| container.ports.iter().map(PublishedPort::from_observed));

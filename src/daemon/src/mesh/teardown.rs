@@ -39,7 +39,7 @@ pub(crate) async fn remove_mesh(config: &Config) -> Result<(), MeshError> {
     remove_from_kernel(&Device::Kernel, &host, &Forwarding::new(&config.run_dir)).await
 }
 
-/// Removes Docker's hook, the programs, the device, the gateway link and the firewall's tables. The tables are last, as
+/// Removes the OCI hook, the programs, the device, the gateway link and the firewall's tables. The tables are last, as
 /// [`remove_stale_mesh`] recognises an incomplete removal by them.
 pub(super) async fn remove_from_kernel(
     device: &Device,

@@ -119,11 +119,10 @@ impl ContainerSpec {
         attachments.into_iter().flatten()
     }
 
-    /// Whether it uses the overlay network, which spans all nodes. `project_uses_overlay`: whether those of its project
-    /// do.
+    /// Whether it uses the mesh, which spans all nodes. `project_uses_mesh`: whether its project does.
     #[must_use]
-    pub fn uses_overlay(&self, project_uses_overlay: bool) -> bool {
-        project_uses_overlay && matches!(self.network, NetworkMode::Networks(_))
+    pub fn uses_overlay(&self, project_uses_mesh: bool) -> bool {
+        project_uses_mesh && matches!(self.network, NetworkMode::Networks(_))
     }
 
     /// Whether two containers of this spec would use the same files, devices or addresses. Volumes that only the image
@@ -154,9 +153,9 @@ impl ContainerSpec {
 
     /// The fixed host ports that only one container on a node can have. A port that all nodes publish is not among
     /// them, as it is routed to any number of containers.
-    pub fn host_ports(&self, project_uses_overlay: bool) -> impl Iterator<Item = (&PortSpec, u16)> {
-        let uses_overlay = self.uses_overlay(project_uses_overlay);
-        let exclusive = self.ports.iter().filter(move |port| port.host_mode || !uses_overlay);
+    pub fn host_ports(&self, project_uses_mesh: bool) -> impl Iterator<Item = (&PortSpec, u16)> {
+        let uses_mesh = self.uses_overlay(project_uses_mesh);
+        let exclusive = self.ports.iter().filter(move |port| port.host_mode || !uses_mesh);
         exclusive
             .filter_map(|port| Some((port, port.range().filter(|(first, last)| first == last)?.0)))
     }

@@ -52,7 +52,7 @@ pub(super) struct Maps {
     pub(super) flows: Flows,
     /// `locals`: the node's own addresses.
     local_addresses: HashMap<MapData, Address, u32>,
-    /// `peers`: the gateways of all nodes, which are their own addresses in the overlay network.
+    /// `peers`: the gateways of all nodes, which are their own addresses in the mesh.
     gateways: HashMap<MapData, u32, u32>,
     /// `ends`: the address of the container behind each link.
     container_by_link: HashMap<MapData, u32, u32>,

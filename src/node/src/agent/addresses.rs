@@ -1,5 +1,5 @@
-//! Gives this node's containers their addresses in the overlay network, and their published ports (see
-//! [`crate::host::overlay`]).
+//! Gives this node's containers their addresses in the mesh, and their published ports (see
+//! [`crate::host::address_allocator`]).
 
 use std::{collections::BTreeSet, net::Ipv4Addr, ops::Range, sync::Arc};
 
@@ -15,7 +15,7 @@ use fizz_model::{
 use super::ContainerAgent;
 use crate::{
     Activity, Effect, IngressHealth, Now, Underlay,
-    host::overlay::{AddressAllocator, CLAIM_DELAY},
+    host::address_allocator::{AddressAllocator, CLAIM_DELAY},
     store::Store,
 };
 
@@ -140,7 +140,7 @@ impl ContainerAgent {
 
     /// Attaches each running container at its recorded address. That address may be new, if the daemon ended or the
     /// runtime was unavailable before the container was attached to it.
-    pub(super) fn reattach_to_overlay_network(&self, store: &mut Store) {
+    pub(super) fn reattach_to_mesh(&self, store: &mut Store) {
         let running = self.containers.iter().filter(|(id, _)| {
             store.state.container(**id).is_some_and(|container| container.state.is_up())
         });
@@ -150,7 +150,7 @@ impl ContainerAgent {
         store.pending_output.extend(effects);
     }
 
-    /// Assigns an overlay address to a container that needs one before it is created or started. Returns whether the
+    /// Assigns a mesh address to a container that needs one before it is created or started. Returns whether the
     /// container can be created or started now; otherwise it waits for an address.
     pub(super) fn ensure_address(&mut self, store: &mut Store, id: ContainerId, now: Now) -> bool {
         if !self.lacks_address(store, id) || self.assign_address(store, id, now) {
@@ -162,15 +162,14 @@ impl ContainerAgent {
         false
     }
 
-    /// Whether a container needs an overlay address and has none. It is new, or its address was recorded only in a data
+    /// Whether a container needs a mesh address and has none. It is new, or its address was recorded only in a data
     /// directory that was replaced by an older copy.
     fn lacks_address(&self, store: &Store, id: ContainerId) -> bool {
         let local = self.containers.get(&id);
         let is_in_sandbox = local.is_some_and(|container| container.is_outside_runtime_networks);
         local.is_none_or(|container| container.address.is_none())
             && store.state.container(id).is_some_and(|record| {
-                (record.runtime_id.is_none() || is_in_sandbox)
-                    && uses_overlay_networks(store, record)
+                (record.runtime_id.is_none() || is_in_sandbox) && uses_mesh(store, record)
             })
     }
 
@@ -320,9 +319,9 @@ pub(crate) fn underlay_changed(store: &mut Store, underlay: Underlay) {
     }
 }
 
-/// Handles a running container without a known address. If it uses the overlay, it gets a new address: the old one
+/// Handles a running container without a known address. If it uses the mesh, it gets a new address: the old one
 /// was recorded in a data directory that is gone.
-pub(super) fn note_missing_overlay_address(store: &mut Store, id: ContainerId) {
+pub(super) fn note_missing_mesh_address(store: &mut Store, id: ContainerId) {
     if has_lost_address(store, id)
         && let Some(allocator) = &mut store.host.address_allocator
     {
@@ -330,18 +329,16 @@ pub(super) fn note_missing_overlay_address(store: &mut Store, id: ContainerId) {
     }
 }
 
-/// Whether a container runs on the overlay without a recorded address.
+/// Whether a container runs in the mesh without a recorded address.
 fn has_lost_address(store: &Store, id: ContainerId) -> bool {
     let record = store.state.container(id).filter(|container| container.runtime_id.is_some());
     record.is_some_and(|container| {
-        container.state.is_up()
-            && container.addresses.is_empty()
-            && uses_overlay_networks(store, container)
+        container.state.is_up() && container.addresses.is_empty() && uses_mesh(store, container)
     })
 }
 
 /// Whether a container's networks span the nodes.
-pub(super) fn uses_overlay_networks(store: &Store, record: &ContainerRecord) -> bool {
+pub(super) fn uses_mesh(store: &Store, record: &ContainerRecord) -> bool {
     store.host.address_allocator.is_some()
         && store.state.uses_overlay(&record.service.project)
         && store

@@ -118,7 +118,7 @@ impl ContainerAgent {
         now: Now,
     ) -> BatchPlan {
         let Some(parsed) = store.projects.get(name) else { return BatchPlan::default() };
-        let uses_overlay = store.state.uses_overlay(name);
+        let uses_mesh = store.state.uses_overlay(name);
         let mut service_views = BTreeMap::new();
         for service in context {
             let key = ServiceKey { project: name.clone(), service: service.clone() };
@@ -136,7 +136,7 @@ impl ContainerAgent {
                 spec,
                 extension: parsed.spec.extension.of(service),
                 is_global: spec.deploy.mode.is_global(),
-                uses_overlay,
+                uses_mesh,
                 writes_local_volumes: parsed
                     .rules
                     .get(service)

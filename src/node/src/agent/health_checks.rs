@@ -1,4 +1,4 @@
-//! Health checks of this node's containers: starts their *monitors*, which schedule the checks and count failures, and
+//! Health checks of this node's containers: starts their *checkers*, which schedule the checks and count failures, and
 //! applies the results.
 
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use fizz_model::{
 use super::{ContainerAgent, local_container::REPLACEMENT_BACKOFF_MIN};
 use crate::{
     HealthCheckResult, Now,
-    health::{HealthCheck, Monitor, Verdict},
+    health::{HealthCheck, HealthChecker, Verdict},
     store::Store,
 };
 
@@ -36,32 +36,32 @@ impl ContainerAgent {
         })
     }
 
-    /// Starts the monitors of a container whose process has just started.
-    pub(super) fn start_monitoring(&mut self, store: &mut Store, id: ContainerId, now: Now) {
+    /// Starts the checkers of a container whose process has just started.
+    pub(super) fn start_checking(&mut self, store: &mut Store, id: ContainerId, now: Now) {
         let check = self.health_check_of(store, id);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
-        let monitor = check.map(|check| Monitor::new(check, now.monotonic));
-        local_container.health_monitor = if replaces_lost_replica(store, id) {
-            monitor.map(|monitor| monitor.with_early_checks(now.monotonic))
+        let checker = check.map(|check| HealthChecker::new(check, now.monotonic));
+        local_container.health_checker = if replaces_lost_replica(store, id) {
+            checker.map(|checker| checker.with_early_checks(now.monotonic))
         } else {
-            monitor
+            checker
         };
-        local_container.primary_monitor = None;
+        local_container.primary_checker = None;
         store.update_container_record(id, now, |record| record.passes_primary_check = false);
-        self.update_primary_monitor(store, id, now);
+        self.update_primary_checker(store, id, now);
     }
 
-    /// Replaces the health monitor of a running container if its service's or image's health check has changed. The
-    /// container stays in its state until the new monitor has decided whether it is healthy. `run_time` is the time
+    /// Replaces the health checker of a running container if its service's or image's health check has changed. The
+    /// container stays in its state until the new checker has decided whether it is healthy. `run_time` is the time
     /// since its process started.
-    pub(super) fn update_health_monitor(
+    pub(super) fn update_health_checker(
         &mut self,
         store: &mut Store,
         id: ContainerId,
         run_time: Millis,
         now: Now,
     ) {
-        self.update_primary_monitor(store, id, now);
+        self.update_primary_checker(store, id, now);
         let Some(record) = store.state.container(id).filter(|container| container.state.is_up())
         else {
             return;
@@ -78,19 +78,19 @@ impl ContainerAgent {
         else {
             return;
         };
-        if local_container.health_monitor.as_ref().map(Monitor::check) != check.as_ref() {
-            local_container.health_monitor =
-                check.map(|check| Monitor::resumed(check, is_starting, run_time, now.monotonic));
+        if local_container.health_checker.as_ref().map(HealthChecker::check) != check.as_ref() {
+            local_container.health_checker = check
+                .map(|check| HealthChecker::resumed(check, is_starting, run_time, now.monotonic));
         }
-        if local_container.health_monitor.is_none() && had_health_check {
+        if local_container.health_checker.is_none() && had_health_check {
             store.update_container_record(id, now, |record| record.has_health_check = false);
             store.transition(id, ContainerEvent::HealthCheckRemoved, None, now);
         }
     }
 
-    /// Updates the health monitors of this node's containers to the current definitions of these services, which
+    /// Updates the health checkers of this node's containers to the current definitions of these services, which
     /// another node may have changed.
-    pub(super) fn update_health_monitors(
+    pub(super) fn update_health_checkers(
         &mut self,
         store: &mut Store,
         project: &ProjectName,
@@ -107,15 +107,15 @@ impl ContainerAgent {
         });
         let alive_since: Vec<(ContainerId, MonotonicTime)> = alive_since.collect();
         for (id, since) in alive_since {
-            self.update_health_monitor(store, id, now.monotonic - since, now);
+            self.update_health_checker(store, id, now.monotonic - since, now);
         }
     }
 
     /// Whether the container's current health check has found it healthy.
     pub(super) fn is_known_healthy(&self, store: &Store, id: ContainerId) -> bool {
-        let monitor =
-            self.containers.get(&id).and_then(|container| container.health_monitor.as_ref());
-        monitor.is_some_and(Monitor::has_verdict)
+        let checker =
+            self.containers.get(&id).and_then(|container| container.health_checker.as_ref());
+        checker.is_some_and(HealthChecker::has_verdict)
             && store
                 .state
                 .container(id)
@@ -134,18 +134,18 @@ impl ContainerAgent {
         let is_checkable = local_container.is_checkable();
         local_container.is_probing = false;
         // The result does not count if the check started for an earlier run or by an earlier definition.
-        let Some(monitor) =
-            local_container.health_monitor.as_mut().filter(|monitor| monitor.due().is_none())
+        let Some(checker) =
+            local_container.health_checker.as_mut().filter(|checker| checker.due().is_none())
         else {
             return;
         };
         // A failure does not count if the container was paused or asked to stop in the meantime, or if it is early.
-        let result = result.filter(|result| result.passed || (is_checkable && !monitor.is_early()));
+        let result = result.filter(|result| result.passed || (is_checkable && !checker.is_early()));
         let Some(HealthCheckResult { passed, output }) = result else {
-            monitor.skip_check(now.monotonic);
+            checker.skip_check(now.monotonic);
             return;
         };
-        let verdict = monitor.record_result(passed, now.monotonic);
+        let verdict = checker.record_result(passed, now.monotonic);
         local_container.record_check(passed, output.clone(), now);
         let failure = format!("health check failed: {}", output.trim());
         let reason = ContainerReason::Other(&failure);
@@ -190,7 +190,7 @@ impl ContainerAgent {
         store.update_container_record(id, now, |record| record.liveness_failed = true);
         let attempts = store.state.container(id).map_or(0, |record| record.consecutive_restarts);
         if let Some(local_container) = self.containers.get_mut(&id) {
-            local_container.health_monitor = None;
+            local_container.health_checker = None;
             local_container.back_off(Some(REPLACEMENT_BACKOFF_MIN), attempts, now.monotonic);
         }
     }

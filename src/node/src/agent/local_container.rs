@@ -5,8 +5,8 @@ use std::{net::Ipv4Addr, sync::Arc};
 
 use fizz_model::{Millis, MonotonicTime, Now, RuntimeId, WallTime, spec::HealthSpec};
 
-use super::primary_monitor::PrimaryMonitor;
-use crate::{Activity, CheckResult, health::Monitor};
+use super::primary_checker::PrimaryChecker;
+use crate::{Activity, CheckResult, health::HealthChecker};
 
 /// The number of health check results that are kept for each container.
 const CHECK_RESULTS_MAX: usize = 5;
@@ -70,9 +70,9 @@ pub(super) struct LocalContainer {
     pub(super) operation: Option<Operation>,
     /// What is being done with the container, as users see it: pulling, starting, waiting.
     pub(super) activity: Option<Activity>,
-    /// The container's overlay address, if it has one.
+    /// The container's mesh address, if it has one.
     pub(super) address: Option<Ipv4Addr>,
-    /// Whether the runtime connects it to none of its own networks, as with every container of the overlay.
+    /// Whether the runtime connects it to none of its own networks, as with every container in the mesh.
     pub(super) is_outside_runtime_networks: bool,
     /// Whether its process is alive.
     pub(super) alive: bool,
@@ -96,12 +96,12 @@ pub(super) struct LocalContainer {
     /// but the clock was set back.
     pub(super) contradicting_report: Option<WallTime>,
     /// The schedule and the failure count of its health checks.
-    pub(super) health_monitor: Option<Monitor>,
-    /// Whether a health check is in progress, perhaps for a previous monitor.
+    pub(super) health_checker: Option<HealthChecker>,
+    /// Whether a health check is in progress, perhaps for a previous checker.
     pub(super) is_probing: bool,
     /// The schedule and the failure count of its primary checks.
-    pub(super) primary_monitor: Option<PrimaryMonitor>,
-    /// Whether a primary check is in progress, perhaps for a previous monitor.
+    pub(super) primary_checker: Option<PrimaryChecker>,
+    /// Whether a primary check is in progress, perhaps for a previous checker.
     pub(super) is_probing_primary: bool,
     /// The health check that its image defines.
     pub(super) image_health: Option<HealthSpec>,
@@ -113,7 +113,7 @@ pub(super) struct LocalContainer {
     pub(super) exceeded_timeout: Option<Millis>,
     /// The container is not restarted before this time.
     pub(super) backoff_until: Option<MonotonicTime>,
-    /// No operation is started before this time, because the last one failed or no overlay address was free.
+    /// No operation is started before this time, because the last one failed or no mesh address was free.
     pub(super) operation_backoff_until: Option<MonotonicTime>,
     /// The number of consecutive failed operations.
     pub(super) operation_failures: u32,
@@ -175,7 +175,7 @@ impl LocalContainer {
     /// Forgets what belongs to the process of a container that is gone.
     pub(super) fn forget_process(&mut self) {
         self.alive = false;
-        self.health_monitor = None;
+        self.health_checker = None;
         self.run_deadline = None;
         self.namespace_owners.clear();
         self.network_connection = NetworkConnection::Connected;
@@ -191,14 +191,17 @@ impl LocalContainer {
     /// When the next primary check is due.
     pub(super) fn primary_check_due(&self) -> Option<MonotonicTime> {
         let may_check = self.alive && !self.paused && !self.is_probing_primary;
-        if may_check { self.primary_monitor.as_ref()?.due } else { None }
+        if may_check { self.primary_checker.as_ref()?.due } else { None }
     }
 
     /// When the next health check, retry or deadline is due.
     pub(super) fn due(&self) -> Option<MonotonicTime> {
         let may_check = self.is_checkable() && !self.is_probing;
-        let check =
-            if may_check { self.health_monitor.as_ref().and_then(Monitor::due) } else { None };
+        let check = if may_check {
+            self.health_checker.as_ref().and_then(HealthChecker::due)
+        } else {
+            None
+        };
         check.into_iter().chain(self.next_timeout()).min()
     }
 

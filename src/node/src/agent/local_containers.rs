@@ -104,18 +104,18 @@ impl LocalContainers {
         let mut checks = vec![];
         for (&container, local_container) in &mut self.containers {
             let may_check = local_container.is_checkable() && !local_container.is_probing;
-            let Some(monitor) = &mut local_container.health_monitor else { continue };
-            if !may_check || monitor.due().is_none_or(|due| now < due) {
+            let Some(checker) = &mut local_container.health_checker else { continue };
+            if !may_check || checker.due().is_none_or(|due| now < due) {
                 continue;
             }
             let record = state.container(container);
             let Some(runtime_id) = record.and_then(|container| container.runtime_id.clone()) else {
                 continue;
             };
-            monitor.start_check();
+            checker.start_check();
             local_container.is_probing = true;
-            let test = monitor.check().test.clone();
-            let timeout = monitor.timeout(now);
+            let test = checker.check().test.clone();
+            let timeout = checker.timeout(now);
             let address = local_container.address;
             checks.push(Effect::Probe { container, runtime_id, address, test, timeout });
         }
@@ -133,11 +133,11 @@ impl LocalContainers {
             if local.primary_check_due().is_some_and(|due| due <= now)
                 && let Some(record) = state.container(container)
                 && let Some(runtime_id) = record.runtime_id.clone()
-                && let Some(monitor) = &mut local.primary_monitor
+                && let Some(checker) = &mut local.primary_checker
             {
-                monitor.due = None;
+                checker.due = None;
                 local.is_probing_primary = true;
-                let check = monitor.check.clone();
+                let check = checker.check.clone();
                 effects.push(Effect::ProbePrimary {
                     container,
                     runtime_id,

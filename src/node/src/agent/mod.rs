@@ -28,7 +28,7 @@ mod operations;
 mod outside_stops;
 mod partition_gate;
 mod primary_checks;
-mod primary_monitor;
+mod primary_checker;
 mod project_removal;
 mod reboot_gate;
 mod reconciliation;
@@ -125,7 +125,7 @@ impl ContainerAgent {
         Some(if container.alive { now.wall } else { container.ended_at })
     }
 
-    /// The overlay address of a container.
+    /// The mesh address of a container.
     #[cfg(test)]
     pub(super) fn address_of(&self, id: ContainerId) -> Option<std::net::Ipv4Addr> {
         self.containers.get(&id)?.address

@@ -8,7 +8,7 @@ use fizz_model::{ContainerId, ObservedContainer, ProjectName, RuntimeState, Serv
 
 use super::{
     ContainerAgent,
-    addresses::uses_overlay_networks,
+    addresses::uses_mesh,
     local_container::{LocalContainer, NetworkConnection, Operation},
 };
 use crate::{Effect, Now, store::Store};
@@ -80,7 +80,7 @@ fn is_detached(store: &Store, id: ContainerId, observed: &ObservedContainer) -> 
         return false;
     }
     let Some(record) = store.state.container(id) else { return false };
-    if uses_overlay_networks(store, record) {
+    if uses_mesh(store, record) {
         return false;
     }
     let specs = store.projects.specs_of(record, &store.state);

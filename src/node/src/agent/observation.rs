@@ -14,7 +14,7 @@ use fizz_model::{
 
 use super::{
     ContainerAgent,
-    addresses::note_missing_overlay_address,
+    addresses::note_missing_mesh_address,
     interruptions::{is_interrupted, record_interruption},
     local_container::{BACKOFF_RESET_TIME, NetworkConnection, Operation},
     outside_stops::{end_outside_stops, record_outside_stop},
@@ -70,7 +70,7 @@ impl ContainerAgent {
             fail_unattached_one_offs(store, now);
         }
         if runtime_is_back {
-            self.reattach_to_overlay_network(store);
+            self.reattach_to_mesh(store);
         }
         let missing =
             store.state.containers_on(store.me).filter(|container| !listed.contains(&container.id));
@@ -176,7 +176,7 @@ impl ContainerAgent {
         let restart_condition =
             spec.map_or(RestartCondition::Never, |service| service.deploy.restart.condition);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
-        local_container.health_monitor = None;
+        local_container.health_checker = None;
         let reason = ContainerReason::parse(&failure.reason);
         if record.is_pruned() {
             // It was only to be created, and keeps the result of its last run.
@@ -218,13 +218,13 @@ impl ContainerAgent {
                 local_container.namespace_owners.clone_from(&observed.namespace_owners);
                 local_container.writes_volumes = observed.writes_volumes;
                 local_container.is_outside_runtime_networks = observed.networks.is_none();
-                // In the overlay network, this node allocates addresses and ports, not the runtime.
-                let is_in_overlay = local_container.address.is_some();
+                // In the mesh, this node allocates addresses and ports, not the runtime.
+                let is_in_mesh = local_container.address.is_some();
                 store.update_container_record(id, now, |record| {
                     record.runtime_id = Some(observed.runtime_id.clone());
                     record.image = Some(observed.image.clone());
                     record.command.clone_from(&observed.command);
-                    if !is_in_overlay {
+                    if !is_in_mesh {
                         record.ports.clone_from(&observed.ports);
                         record.addresses.clone_from(&observed.addresses);
                     }
@@ -235,8 +235,8 @@ impl ContainerAgent {
                     RuntimeState::Running { started_at, paused } => {
                         self.container_running(store, id, started_at, paused, now);
                         self.record_pause(store, id, now);
-                        if !is_in_overlay && observed.addresses.is_empty() {
-                            note_missing_overlay_address(store, id);
+                        if !is_in_mesh && observed.addresses.is_empty() {
+                            note_missing_mesh_address(store, id);
                         }
                     }
                     RuntimeState::Exited { code, oom_killed, finished_at } => {
@@ -283,14 +283,14 @@ impl ContainerAgent {
         container.contradicting_report = None;
         if paused
             && container.is_probing
-            && let Some(monitor) = &mut container.health_monitor
+            && let Some(checker) = &mut container.health_checker
         {
             // The check in progress may time out because of the pause, even after its end.
-            monitor.skip_check(now.monotonic);
+            checker.skip_check(now.monotonic);
         }
         if container.alive && container.started_at == started_at {
             let running_for = now.monotonic - container.alive_since;
-            return self.update_health_monitor(store, id, running_for, now);
+            return self.update_health_checker(store, id, running_for, now);
         }
         // Whether the container was running already before the daemon was restarted.
         let was_running = !container.alive && record.state.is_up();
@@ -318,13 +318,13 @@ impl ContainerAgent {
         match record.state {
             ContainerState::Pending => {
                 store.transition(id, ContainerEvent::Started, None, now);
-                self.start_monitoring(store, id, now);
+                self.start_checking(store, id, now);
             }
             ContainerState::Running | ContainerState::Healthy | ContainerState::Unhealthy => {
                 if was_running {
-                    self.update_health_monitor(store, id, running_for, now);
+                    self.update_health_checker(store, id, running_for, now);
                 } else {
-                    self.start_monitoring(store, id, now);
+                    self.start_checking(store, id, now);
                 }
             }
             ContainerState::Stopped | ContainerState::Failed => {
@@ -333,7 +333,7 @@ impl ContainerAgent {
                 if !is_stopping {
                     self.begin_run(store, id, false, now);
                     store.transition(id, ContainerEvent::Started, None, now);
-                    self.start_monitoring(store, id, now);
+                    self.start_checking(store, id, now);
                 }
             }
         }
@@ -377,7 +377,7 @@ impl ContainerAgent {
         let ran_for = now.monotonic - container.alive_since;
         let was_stable = container.alive && ran_for >= BACKOFF_RESET_TIME && !is_job;
         container.alive = false;
-        container.health_monitor = None;
+        container.health_checker = None;
         container.run_deadline = None;
         container.ended_at = exit.at;
         let exceeded_timeout = container.exceeded_timeout.take();

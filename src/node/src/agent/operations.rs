@@ -71,7 +71,7 @@ impl ContainerAgent {
         });
         if let Some(local_container) = self.containers.get_mut(&id) {
             local_container.backoff_until = None;
-            local_container.health_monitor = None;
+            local_container.health_checker = None;
             local_container.restart_reason = reason;
         }
         store.notify_container_state(id, ContainerState::Pending, None);

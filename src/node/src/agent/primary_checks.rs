@@ -4,26 +4,26 @@
 use fizz_cluster::state::{ContainerRecord, PRIMARY_CHECKS};
 use fizz_model::ContainerId;
 
-use super::{ContainerAgent, primary_monitor::PrimaryMonitor};
+use super::{ContainerAgent, primary_checker::PrimaryChecker};
 use crate::{HealthCheckResult, Now, store::Store};
 
 impl ContainerAgent {
     /// Starts, replaces or ends the primary checks of a running container, as its service's definition says.
-    pub(super) fn update_primary_monitor(&mut self, store: &mut Store, id: ContainerId, now: Now) {
+    pub(super) fn update_primary_checker(&mut self, store: &mut Store, id: ContainerId, now: Now) {
         let Some(record) = store.state.container(id).filter(|it| it.one_off.is_none()) else {
             return;
         };
         let Some(current) = store.projects.spec_of(&record.service) else { return };
         let Some(container) = self.containers.get_mut(&id).filter(|it| it.alive) else { return };
         let Some(current) = &current.x_fizz.primary else {
-            container.primary_monitor = None;
+            container.primary_checker = None;
             return store.update_container_record(id, now, |it| it.passes_primary_check = false);
         };
         // During a rollout, the new check may not work with the old version.
         let own = store.projects.spec_of_template(&record.service, record.template_hash);
         let check = own.and_then(|spec| spec.x_fizz.primary.as_ref()).unwrap_or(current);
-        if container.primary_monitor.as_ref().is_none_or(|monitor| monitor.check != *check) {
-            container.primary_monitor = Some(PrimaryMonitor {
+        if container.primary_checker.as_ref().is_none_or(|checker| checker.check != *check) {
+            container.primary_checker = Some(PrimaryChecker {
                 check: check.clone(),
                 due: Some(now.monotonic),
                 failures: 0,
@@ -43,13 +43,13 @@ impl ContainerAgent {
         let Some(container) = self.containers.get_mut(&id) else { return };
         container.is_probing_primary = false;
         // The result does not count if the check started for an earlier run or by an earlier definition.
-        let monitor = container.primary_monitor.as_mut().filter(|monitor| monitor.due.is_none());
-        let Some((monitor, record)) = monitor.zip(store.state.container(id)) else { return };
+        let checker = container.primary_checker.as_mut().filter(|checker| checker.due.is_none());
+        let Some((checker, record)) = checker.zip(store.state.container(id)) else { return };
         let passed = result.map(|it| it.passed).filter(|passed| *passed || !container.paused);
         let passed = passed.or_else(|| has_rival(store, record).then_some(false));
         let was_primary = record.passes_primary_check;
         // During the trial of an upgrade, the previous release must be able to read the record.
-        let is_primary = monitor.finish(passed, was_primary, now.monotonic)
+        let is_primary = checker.finish(passed, was_primary, now.monotonic)
             && store.state.encoding_version_max() >= PRIMARY_CHECKS.encoding_version;
         if is_primary != was_primary {
             store.work_queue.enqueue(&record.service.project);

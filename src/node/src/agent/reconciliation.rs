@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Activity, EventSubject, Now, RuntimeStatus,
     deployments::{cron::next_cron_check, init::roll_back_init_containers, lookup::removal_of},
-    health::Monitor,
+    health::HealthChecker,
     placement::{
         container_sync::next_node_report_deadline, rebalance::drop_finished_replica_moves,
         services::is_coordinator,
@@ -141,7 +141,7 @@ impl ContainerAgent {
         if store.projects.get(project).is_none() {
             return;
         }
-        self.update_health_monitors(store, project, &batch.services, now);
+        self.update_health_checkers(store, project, &batch.services, now);
         self.mark_running_starts_applied(store, project, &batch.services, now);
         withdraw_for_restart(store, project, &batch.services, now);
         self.stop_timed_out_jobs(store, project, &batch.services, now);
@@ -246,8 +246,8 @@ impl ContainerAgent {
             let is_starting =
                 container.state == ContainerState::Running && container.has_health_check;
             let is_running = self.containers.get(&container.id).is_some_and(|local| {
-                let has_verdict =
-                    is_starting || local.health_monitor.as_ref().is_none_or(Monitor::has_verdict);
+                let has_verdict = is_starting
+                    || local.health_checker.as_ref().is_none_or(HealthChecker::has_verdict);
                 local.alive && local.operation.is_none() && has_verdict
             });
             service.is_some_and(|service| !container.has_handled_start_requests(service))

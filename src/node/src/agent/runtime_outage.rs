@@ -32,7 +32,7 @@ impl ContainerAgent {
             if let Some(local_container) = self.containers.get_mut(&id) {
                 // If the runtime reports it again, it counts as newly started.
                 local_container.alive = false;
-                local_container.health_monitor = None;
+                local_container.health_checker = None;
                 local_container.started_at = WallTime(0);
             }
             if store.state.container(id).is_some_and(|it| is_interrupted(store, it, 0)) {

@@ -53,7 +53,7 @@ pub struct ClusterConfig {
 /// What a node needs to take part in the mesh.
 #[derive(Clone, Debug)]
 pub struct MeshConfig {
-    /// The address ranges of the containers' overlay network.
+    /// The address ranges of the mesh.
     pub plan: AddressLayout,
     /// The public key of the node's WireGuard device.
     pub key: PublicKey,

@@ -49,8 +49,8 @@ pub(crate) struct NewDeployment<'a> {
     pub(crate) version: u64,
     /// The version that is restored, if this is a rollback.
     pub(super) rollback_to: Option<u64>,
-    /// Whether the project has overlay networks, which span the nodes.
-    pub(crate) overlay: bool,
+    /// Whether the project uses the mesh, which spans the nodes.
+    pub(crate) uses_mesh: bool,
     /// The time that replaced containers may take to stop.
     pub(crate) grace: Option<Millis>,
     /// The writes of the request's secrets.
@@ -153,7 +153,7 @@ pub(crate) fn apply(
         working_dir: deployment.working_dir.to_owned(),
         files: deployment.files.to_vec(),
         updated: now.wall,
-        overlay: deployment.overlay,
+        overlay: deployment.uses_mesh,
         removal: None,
     };
     let mut changes = vec![Change::Deployment(name.clone(), Some(Arc::new(record)))];

@@ -27,7 +27,7 @@ use super::{
     init::{self, obsolete_init_containers},
     live_settings::health_check_nonce,
     lookup::{dependents_by_job, refuse_during_removal},
-    overlay::can_use_overlay,
+    mesh::can_use_mesh,
     placement_checks::check_placement,
     planned_members::{choose_nodes_for_members, group_warnings, scaling_warnings},
     planned_services::{planned_service, planned_services},
@@ -100,13 +100,13 @@ pub(crate) fn deploy(
     let selected = selected_services(project, request)?;
     // Networks change only for all services at once, as a service in the old network could not reach the others.
     let applies_all = selected.len() == project.services.len() && !request.no_recreate;
-    let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
-        || ((applies_all || current.is_none()) && can_use_overlay(store));
-    let mut errors = deployment_errors(store, project, &selected, request, overlay);
+    let uses_mesh = current.as_ref().is_some_and(|deployment| deployment.overlay)
+        || ((applies_all || current.is_none()) && can_use_mesh(store));
+    let mut errors = deployment_errors(store, project, &selected, request, uses_mesh);
     errors.extend(monitor_errors(store, project));
     let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
-    let mut decisions = decide_all(store, &model, &selected, request, overlay, now)?;
-    let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);
+    let mut decisions = decide_all(store, &model, &selected, request, uses_mesh, now)?;
+    let parsed = parsed_compose.parsed_project(&images_of(&decisions), uses_mesh);
     errors.extend(place_adopted_replicas(store, &parsed, &mut decisions, request, now));
     if !request.dry_run {
         preflight::refuse_errors(&errors)?;
@@ -129,7 +129,7 @@ pub(crate) fn deploy(
         networks,
         volumes,
         orphans,
-        overlay,
+        overlay: uses_mesh,
         node_bound_services,
         data,
         errors,
@@ -151,7 +151,7 @@ pub(crate) fn deploy(
             files: &compose_files(store, project, request, &planned.orphans),
             version: version + 1,
             rollback_to: None,
-            overlay,
+            uses_mesh,
             grace: request.grace,
             secrets: secret_changes(store, &name, request)?,
         };
@@ -270,14 +270,14 @@ fn deployment_errors(
     project: &ExtendedProject,
     selected: &BTreeSet<ServiceName>,
     request: &DeployRequest,
-    overlay: bool,
+    uses_mesh: bool,
 ) -> Vec<FieldError> {
-    let mut errors = conflicts(store, project, selected, &request.scale, overlay);
+    let mut errors = conflicts(store, project, selected, &request.scale, uses_mesh);
     errors.extend(secret_errors(store, project, selected));
     errors.extend(route_errors(store, project, selected));
     errors.extend(group_errors(store, project, selected));
     errors.extend(federation_errors(store, project));
-    errors.extend(identity_errors(store, project, overlay));
+    errors.extend(identity_errors(store, project, uses_mesh));
     let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
     errors.extend(backup_errors(&store.state, project, deployed, |name| {
         has_external_secret(&store.state, &project.name, name)
@@ -311,16 +311,16 @@ fn decide_all(
     model: &Model<'_>,
     selected: &BTreeSet<ServiceName>,
     request: &DeployRequest,
-    overlay: bool,
+    uses_mesh: bool,
     now: Now,
 ) -> Result<Vec<ServiceDecision>, Refusal> {
     let mut decisions = vec![];
     for service in selected {
         let Some(definition) = model.definitions.get(service) else { continue };
-        decisions.push(decide(store, model, service, definition, request, overlay, now)?);
+        decisions.push(decide(store, model, service, definition, request, uses_mesh, now)?);
     }
     skip_completed_init_containers(store, model.project, &mut decisions);
-    explain_replacements(store, model.project, overlay, &mut decisions);
+    explain_replacements(store, model.project, uses_mesh, &mut decisions);
     Ok(decisions)
 }
 
@@ -331,7 +331,7 @@ fn decide(
     service: &ServiceName,
     definition: &Definition,
     request: &DeployRequest,
-    overlay: bool,
+    uses_mesh: bool,
     now: Now,
 ) -> Result<ServiceDecision, Refusal> {
     let project = model.project;
@@ -345,8 +345,7 @@ fn decide(
     let current = store.state.services().get(&key);
     let base = base_hash(store, model, spec, definition, request);
     let extension = project.extension.of(service);
-    let base =
-        if overlay { definition::overlay_template_hash(base, spec, extension) } else { base };
+    let base = if uses_mesh { definition::mesh_template_hash(base, spec, extension) } else { base };
     let replicas_in_file = definition::replica_count(spec.deploy.mode);
     // The rotation of a secret deploys the project again, and must not undo `fizz scale`.
     let default_replicas = if request.only_secrets

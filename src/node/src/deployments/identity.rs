@@ -13,7 +13,7 @@ use fizz_model::{
     },
 };
 
-use super::overlay::overlay_unavailable_reason;
+use super::mesh::mesh_unavailable_reason;
 use crate::{FieldError, store::Store};
 
 /// `x-fizz.placeholders`, and volumes with the slot in their names.
@@ -41,12 +41,12 @@ pub const ENGINE_NETWORKS: Feature = Feature {
 const MONITORS: Feature =
     Feature { name: "monitors", encoding_version: EncodingVersion(15), first_release: "0.6" };
 
-/// The reasons why a project cannot have its placeholders, primary checks, engine networks, file sets and image updates. `overlay`: whether its networks will span
+/// The reasons why a project cannot have its placeholders, primary checks, engine networks, file sets and image updates. `uses_mesh`: whether its networks will span
 /// the nodes.
 pub(super) fn identity_errors(
     store: &Store,
     project: &ExtendedProject,
-    overlay: bool,
+    uses_mesh: bool,
 ) -> Vec<FieldError> {
     let too_old = store.state.supports(PLACEHOLDERS).err().map(|error| error.to_string());
     let mut errors = vec![];
@@ -58,7 +58,8 @@ pub(super) fn identity_errors(
         {
             errors.push(error("placeholders", message.clone()));
         }
-        errors.extend(primary_error(store, spec, overlay).map(|message| error("primary", message)));
+        errors
+            .extend(primary_error(store, spec, uses_mesh).map(|message| error("primary", message)));
         errors.extend(
             engine_network_error(store, project, spec).map(|it| error("engine_networks", it)),
         );
@@ -168,7 +169,7 @@ fn is_granted(spec: &ServiceSpec, key: &str) -> bool {
     spec.container.secrets.iter().any(|mount| mount.source == key)
 }
 
-fn primary_error(store: &Store, spec: &ServiceSpec, overlay: bool) -> Option<String> {
+fn primary_error(store: &Store, spec: &ServiceSpec, uses_mesh: bool) -> Option<String> {
     spec.x_fizz.primary.as_ref()?;
     if let Err(error) = store.state.supports(PRIMARY_CHECKS) {
         Some(error.to_string())
@@ -179,10 +180,10 @@ fn primary_error(store: &Store, spec: &ServiceSpec, overlay: bool) -> Option<Str
             "only replicas on the project's networks can be routed to; remove `network_mode`"
                 .to_owned(),
         )
-    } else if overlay {
+    } else if uses_mesh {
         None
     } else {
-        let reason = overlay_unavailable_reason(store).unwrap_or_else(|| {
+        let reason = mesh_unavailable_reason(store).unwrap_or_else(|| {
             "the project is not in the mesh yet: run `fizz up` for all its services".to_owned()
         });
         let advice = if store.cluster.is_joined() { "" } else { "; run `fizz init`" };

@@ -1,4 +1,4 @@
-//! Migrates deployments from the runtime's local networks to overlay networks.
+//! Migrates deployments from the runtime's local networks to the mesh.
 //!
 //! When the hash of a service's template changes, its containers are replaced.
 
@@ -10,21 +10,21 @@ use fizz_model::{ServiceKey, spec::ExtendedService};
 use super::{
     decision::{NewDeployment, ServiceDecision, apply},
     lookup::refuse_during_removal,
-    overlay::overlay_unavailable_reason,
+    mesh::mesh_unavailable_reason,
     ports::conflicts,
     replace_reasons::explain_replacements,
     rollout::{decide_rollback, deployment_at_version},
 };
 use crate::{
-    DeploymentPlan, MigrateToOverlayRequest, Now, Refusal, Response, preflight,
-    projects::definition, store::Store,
+    DeploymentPlan, MigrateToMeshRequest, Now, Refusal, Response, preflight, projects::definition,
+    store::Store,
 };
 
-/// Changes a deployment's networks to overlay networks. The containers of each service are replaced by a normal
+/// Moves a deployment's networks to the mesh. The containers of each service are replaced by a normal
 /// rollout. Stopped services stay stopped, and jobs use the new networks from their next run on.
 pub(crate) fn migrate(
     store: &mut Store,
-    request: &MigrateToOverlayRequest,
+    request: &MigrateToMeshRequest,
     now: Now,
 ) -> Result<Response, Refusal> {
     let name = &request.project;
@@ -35,7 +35,7 @@ pub(crate) fn migrate(
         let reason = format!("the networks of `{name}` already span all nodes");
         return Err(Refusal::Conflict(reason));
     }
-    if let Some(reason) = overlay_unavailable_reason(store) {
+    if let Some(reason) = mesh_unavailable_reason(store) {
         return Err(Refusal::Conflict(reason));
     }
     let services = store.state.services_of(name);
@@ -73,7 +73,7 @@ pub(crate) fn migrate(
         files: &deployment.files,
         version: version + 1,
         rollback_to: None,
-        overlay: true,
+        uses_mesh: true,
         grace: None,
         secrets: vec![],
     };
@@ -95,7 +95,7 @@ fn decide_migration(
     let hash = if is_job {
         template.hash
     } else {
-        definition::overlay_template_hash(template.hash, spec, extension)
+        definition::mesh_template_hash(template.hash, spec, extension)
     };
     let template = Template { hash, ..template.clone() };
     let mut decision = decide_rollback(store, key, &template, spec, now);

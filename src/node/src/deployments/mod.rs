@@ -14,7 +14,7 @@ pub(super) mod init;
 pub(super) mod live_settings;
 pub(super) mod lookup;
 pub(super) mod migrate;
-pub(super) mod overlay;
+pub(super) mod mesh;
 pub(super) mod planned_groups;
 mod placement_checks;
 mod planned_members;

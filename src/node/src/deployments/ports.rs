@@ -21,16 +21,16 @@ struct ClusterPort<'a> {
 }
 
 /// Errors for the selected services of a deployment whose ports or container names other services use. Ports are
-/// checked if the deployment has overlay networks, and names otherwise.
+/// checked if the deployment uses the mesh, and names otherwise.
 pub(super) fn conflicts(
     store: &Store,
     project: &ProjectSpec,
     selected: &BTreeSet<ServiceName>,
     scale: &BTreeMap<ServiceName, u32>,
-    overlay: bool,
+    uses_mesh: bool,
 ) -> Vec<FieldError> {
     let scaled_to_zero = scaled_to_zero(store, project, selected, scale);
-    if overlay {
+    if uses_mesh {
         port_conflicts(store, project, selected, &scaled_to_zero)
     } else {
         name_conflicts(store, project, selected, &scaled_to_zero)
@@ -74,8 +74,8 @@ pub(super) fn refuse_conflicts(
         .filter(|key| has_no_replicas(store, key))
         .map(|key| key.service.clone())
         .collect();
-    let overlay = store.state.uses_overlay(project);
-    preflight::refuse_errors(&conflicts(store, &parsed.spec, &starting, &replicas, overlay))
+    let uses_mesh = store.state.uses_overlay(project);
+    preflight::refuse_errors(&conflicts(store, &parsed.spec, &starting, &replicas, uses_mesh))
 }
 
 fn has_no_replicas(store: &Store, key: &ServiceKey) -> bool {
@@ -211,10 +211,10 @@ fn owner_of(
     })
 }
 
-/// The published ports of a service that uses the overlay, except those whose number the runtime or the node chooses.
+/// The published ports of a service that uses the mesh, except those whose number the runtime or the node chooses.
 fn ports(service: &ServiceSpec) -> impl Iterator<Item = &PortSpec> {
-    let uses_overlay = service.container.uses_overlay(true);
-    service.container.ports.iter().filter(move |port| uses_overlay && port.range().is_some())
+    let uses_mesh = service.container.uses_overlay(true);
+    service.container.ports.iter().filter(move |port| uses_mesh && port.range().is_some())
 }
 
 /// Whether two published ports receive the same connections. Ports in host mode are compared by the scheduler.

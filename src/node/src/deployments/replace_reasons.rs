@@ -14,12 +14,12 @@ use super::{
 };
 use crate::{PlannedAction, ReplaceReason, projects::definition, store::Store};
 
-/// Adds the reasons to the plans of the services that are replaced. `project` is what is deployed, and `overlay` whether
+/// Adds the reasons to the plans of the services that are replaced. `project` is what is deployed, and `uses_mesh` whether
 /// its networks will span the nodes.
 pub(super) fn explain_replacements(
     store: &Store,
     project: &ExtendedProject,
-    overlay: bool,
+    uses_mesh: bool,
     decisions: &mut [ServiceDecision],
 ) {
     let changed = decisions.iter().filter(|decision| {
@@ -29,7 +29,7 @@ pub(super) fn explain_replacements(
         changed.map(|decision| decision.plan.service.clone()).collect();
     let dependents_by_job = dependents_by_job(project);
     let deployment = store.state.deployments().get(&project.name);
-    let gains_overlay = overlay && deployment.is_some_and(|deployment| !deployment.overlay);
+    let moves_to_mesh = uses_mesh && deployment.is_some_and(|deployment| !deployment.overlay);
     let replaced =
         decisions.iter_mut().filter(|decision| decision.plan.action == PlannedAction::Replace);
     for ServiceDecision { plan, record } in replaced {
@@ -44,9 +44,9 @@ pub(super) fn explain_replacements(
         if before.hash != after.hash {
             // A job keeps its hash when its project's networks change, and gets the new one with the next deployment.
             let extension = project.extension.of(&key.service);
-            let overlay_hash = definition::overlay_template_hash(before.hash, spec, extension);
+            let mesh_hash = definition::mesh_template_hash(before.hash, spec, extension);
             let changes_networks =
-                overlay_hash == after.hash || (gains_overlay && overlay_hash != before.hash);
+                mesh_hash == after.hash || (moves_to_mesh && mesh_hash != before.hash);
             reasons.extend(changes_networks.then_some(ReplaceReason::Network));
             if before.base_hash != after.base_hash {
                 reasons.extend(changed_files(store, &key, before, project, spec));

@@ -27,7 +27,7 @@ use super::{
     init::{obsolete_init_containers, roll_back_init_containers},
     live_settings::has_other_settings,
     lookup::{refuse_during_removal, service_keys},
-    overlay::hash_for_rollback,
+    mesh::hash_for_rollback,
     planned_members::departure_warnings,
     planned_services::{planned_service, planned_services},
     ports::conflicts,
@@ -193,7 +193,7 @@ pub(crate) fn roll_back(
         files: &deployment.files,
         version: deployment.version + 1,
         rollback_to: Some(target.version),
-        overlay: deployment.overlay,
+        uses_mesh: deployment.overlay,
         grace: None,
         secrets: vec![],
     };
@@ -233,12 +233,12 @@ fn check_rollback(
     store: &Store,
     target: &ProjectSpec,
     decisions: &[ServiceDecision],
-    overlay: bool,
+    uses_mesh: bool,
 ) -> Result<(), Refusal> {
     let applied = decisions.iter().map(|decision| decision.plan.service.clone()).collect();
     let replicas =
         decisions.iter().map(|decision| (decision.plan.service.clone(), decision.record.replicas));
-    let mut errors = conflicts(store, target, &applied, &replicas.collect(), overlay);
+    let mut errors = conflicts(store, target, &applied, &replicas.collect(), uses_mesh);
     errors.extend(lost_secret_errors(&store.state, target, &applied));
     errors.extend(console_host_errors(store, target, &applied));
     errors.extend(sharing_errors(store, target, |_| false));

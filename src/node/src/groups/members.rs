@@ -144,8 +144,8 @@ fn absence_of(store: &Store, container: &ContainerRecord, now: Now) -> Option<Ab
 pub(crate) fn settling_time(store: &Store, container: &ContainerRecord, now: Now) -> Millis {
     let key = &container.service;
     let service = store.state.services().get(key).zip(store.projects.spec_of(key));
-    let monitor = service.map(|(service, spec)| service.update_spec(&spec.deploy).monitor);
-    monitor.unwrap_or_default() - store.containers.time_in_state(container.id, now.monotonic)
+    let monitor_period = service.map(|(service, spec)| service.update_spec(&spec.deploy).monitor);
+    monitor_period.unwrap_or_default() - store.containers.time_in_state(container.id, now.monotonic)
 }
 
 /// The update or restart that a running container gets without a user's help.

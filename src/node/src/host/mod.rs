@@ -2,14 +2,14 @@
 
 pub(super) mod advertised_inventory;
 pub(super) mod container_runtime;
-pub(super) mod overlay;
+pub(super) mod address_allocator;
 
 use fizz_cluster::state::{ClusterState, NodeRecord};
 use fizz_model::{LocalResource, NodeId, NodeState};
 
+use address_allocator::AddressAllocator;
 use advertised_inventory::AdvertisedInventory;
 use container_runtime::ContainerRuntime;
-use overlay::AddressAllocator;
 
 /// The properties of this machine, from which the node writes its own record in the replicated state.
 #[derive(Debug)]

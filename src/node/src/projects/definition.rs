@@ -226,8 +226,8 @@ pub(crate) fn forced_template_hash(base: TemplateHash, nonce: u64) -> TemplateHa
     TemplateHash(base.0 ^ u128::from(nonce).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
 
-/// The template hash of a service with overlay networks, from the hash of the same definition with local networks.
-pub(crate) fn overlay_template_hash(
+/// The template hash of a service in the mesh, from the hash of the same definition with local networks.
+pub(crate) fn mesh_template_hash(
     base: TemplateHash,
     spec: &ServiceSpec,
     extension: &ServiceExtension,

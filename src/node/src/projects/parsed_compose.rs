@@ -24,7 +24,7 @@ pub struct ParsedCompose {
     /// The model without its services.
     pub(crate) model_without_services: Value,
     pub(crate) definitions: BTreeMap<ServiceName, Definition>,
-    /// The project parsed twice: with the runtime's local networks, and with overlay networks. `None` if images are
+    /// The project parsed twice: with the runtime's local networks, and in the mesh. `None` if images are
     /// built or never pulled, because the result then depends on the nodes' local images, too.
     parsed_projects: Option<[ParsedProject; 2]>,
 }
@@ -57,8 +57,9 @@ impl ParsedCompose {
         let definitions = definitions.collect();
         let has_local_images = project.services.values().any(|service| service.needs_local_image());
         let parsed_projects = (!has_local_images).then(|| {
-            [false, true]
-                .map(|overlay| ParsedProject::from_spec(project.clone(), &BTreeMap::new(), overlay))
+            [false, true].map(|uses_mesh| {
+                ParsedProject::from_spec(project.clone(), &BTreeMap::new(), uses_mesh)
+            })
         });
         let ExtendedProject { base: project, extension } = project;
         Ok(Self { project, extension, model_without_services, definitions, parsed_projects })
@@ -75,13 +76,13 @@ impl ParsedCompose {
     pub(crate) fn parsed_project(
         &self,
         images: &BTreeMap<&ServiceName, &ImageId>,
-        overlay: bool,
+        uses_mesh: bool,
     ) -> ParsedProject {
         let has_cluster_images = images.values().any(|image| ClusterImage::has_id_prefix(image));
         if !has_cluster_images && let Some(projects) = &self.parsed_projects {
-            projects[usize::from(overlay)].clone()
+            projects[usize::from(uses_mesh)].clone()
         } else {
-            ParsedProject::from_spec(self.extended_project(), images, overlay)
+            ParsedProject::from_spec(self.extended_project(), images, uses_mesh)
         }
     }
 }

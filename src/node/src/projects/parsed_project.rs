@@ -69,7 +69,7 @@ struct OtherTemplate {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ParseInputs {
     model: Arc<str>,
-    overlay: bool,
+    uses_mesh: bool,
     templates: BTreeMap<ServiceName, Template>,
     /// The previous templates that have the same hash as the current one. The rules are then computed from these.
     previous: BTreeMap<ServiceName, Arc<Template>>,
@@ -85,7 +85,7 @@ impl ParseInputs {
                 record.previous.as_ref().filter(|template| template.hash == record.template.hash);
             previous.extend(same_hash.map(|template| (key.service.clone(), Arc::clone(template))));
         }
-        Self { model: deployment.model.clone(), overlay: deployment.overlay, templates, previous }
+        Self { model: deployment.model.clone(), uses_mesh: deployment.overlay, templates, previous }
     }
 }
 
@@ -141,7 +141,7 @@ impl ParsedProject {
     pub(super) fn from_spec(
         spec: ExtendedProject,
         images: &BTreeMap<&ServiceName, &ImageId>,
-        overlay: bool,
+        uses_mesh: bool,
     ) -> Self {
         let local_image_services =
             local_image_services(&spec, |service| images.get(service).copied());
@@ -151,24 +151,24 @@ impl ParsedProject {
                 .get(name)
                 .copied()
                 .filter(|image| limits_placement(image, local_image_services.contains(name)));
-            Some((name.clone(), rules(&spec, &relations, name, image, overlay)?))
+            Some((name.clone(), rules(&spec, &relations, name, image, uses_mesh)?))
         });
         let rules = rules.collect();
-        let parsed = Self::new(spec, rules, local_image_services, overlay);
-        Self { inputs: ParseInputs { overlay, ..ParseInputs::default() }, ..parsed }
+        let parsed = Self::new(spec, rules, local_image_services, uses_mesh);
+        Self { inputs: ParseInputs { uses_mesh, ..ParseInputs::default() }, ..parsed }
     }
 
     fn new(
         spec: ExtendedProject,
         rules: BTreeMap<ServiceName, PlacementRules>,
         local_image_services: BTreeSet<ServiceName>,
-        overlay: bool,
+        uses_mesh: bool,
     ) -> Self {
         let parsed = Self {
             standby_services: Arc::default(),
             renames: Arc::default(),
             other_templates: BTreeMap::new(),
-            colocation_groups: Arc::new(colocation_groups(&spec, &rules, overlay)),
+            colocation_groups: Arc::new(colocation_groups(&spec, &rules, uses_mesh)),
             services_by_path: Arc::new(services_by_path(&rules)),
             local_image_services: Arc::new(local_image_services),
             groups: Arc::new(spec.groups()),
@@ -240,7 +240,7 @@ impl ParsedProject {
         let inputs = ParseInputs::of(state, name, state.deployments().get(name)?);
         let has_all_services = inputs.templates.keys().eq(self.spec.services.keys());
         let is_planned = inputs.previous.is_empty()
-            && inputs.overlay == self.inputs.overlay
+            && inputs.uses_mesh == self.inputs.uses_mesh
             && inputs
                 .templates
                 .values()
@@ -481,16 +481,16 @@ fn rules(
     relations: &ServiceRelations,
     service: &ServiceName,
     image: Option<&ImageId>,
-    overlay: bool,
+    uses_mesh: bool,
 ) -> Option<PlacementRules> {
     let spec = project.services.get(service)?;
     let rules = PlacementRules::from_spec_and_relations(spec, project, relations)
-        .with_extension(project.extension.of(service), project, overlay)
+        .with_extension(project.extension.of(service), project, uses_mesh)
         .with_image(image.and_then(scheduler::local_image_key))
         .with_architectures(
             &image.and_then(ClusterImage::from_image_id).unwrap_or_default().architectures,
         );
-    Some(if overlay { rules.with_overlay(spec) } else { rules })
+    Some(if uses_mesh { rules.with_overlay(spec) } else { rules })
 }
 
 /// Whether only some nodes can run an image: those that have it, or those of its architecture.
@@ -539,7 +539,7 @@ fn services_by_path(
 fn colocation_groups(
     project: &ProjectSpec,
     rules: &BTreeMap<ServiceName, PlacementRules>,
-    overlay: bool,
+    uses_mesh: bool,
 ) -> Vec<Vec<ServiceName>> {
     let mut sets = DisjointSets::new(project.services.len());
     // The first service that uses each resource.
@@ -550,7 +550,7 @@ fn colocation_groups(
     };
     let services = project.services.iter().enumerate();
     for (index, (name, service)) in services.filter(|(_, (_, service))| !is_global_init(service)) {
-        let mut resources = shared_resources(service, rules.get(name), overlay);
+        let mut resources = shared_resources(service, rules.get(name), uses_mesh);
         resources.push(SharedResource::Namespaces(name.clone()));
         for resource in resources {
             let first = *first_users.entry(resource).or_insert(index);
@@ -583,13 +583,13 @@ enum SharedResource<'a> {
 fn shared_resources<'a>(
     service: &'a ServiceSpec,
     rules: Option<&'a PlacementRules>,
-    overlay: bool,
+    uses_mesh: bool,
 ) -> Vec<SharedResource<'a>> {
     let namespaces =
         reconcile::shared_namespace_services(service).into_iter().map(SharedResource::Namespaces);
     let volumes = rules.into_iter().flat_map(PlacementRules::volumes).map(SharedResource::Volume);
     let networks = match &service.container.network {
-        NetworkMode::Networks(networks) if !overlay => {
+        NetworkMode::Networks(networks) if !uses_mesh => {
             networks.keys().map(|network| SharedResource::Network(network)).collect()
         }
         NetworkMode::Networks(_)

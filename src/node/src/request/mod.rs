@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 
 use super::{
     CertificateRequest, ChannelAction, ChannelRequest, DeployRequest, DownRequest,
-    FederationRequest, MigrateToOverlayRequest, RollbackRequest, RolloutVerb, RotateSecretRequest,
+    FederationRequest, MigrateToMeshRequest, RollbackRequest, RolloutVerb, RotateSecretRequest,
     RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
 };
 use dns::DnsRequest;
@@ -88,8 +88,8 @@ requests! {
     Rollback(request: Box<RollbackRequest>) => USER_CHANGE,
     /// Roll back a deployment, and return its data to the snapshot from the end of that version.
     RollbackWithData(request: Box<RollbackRequest>) => USER_CHANGE,
-    /// Change a deployment's networks to overlay networks, which span the nodes.
-    Migrate(request: MigrateToOverlayRequest) => USER_CHANGE,
+    /// Move a deployment's networks to the mesh, which spans the nodes.
+    Migrate(request: MigrateToMeshRequest) => USER_CHANGE,
     /// Explain the placement of a service's replicas.
     Explain(service: ServiceKey) => NO_WRITE,
     /// Plan what scaling a service to this number of replicas would do to data.

@@ -244,9 +244,9 @@ pub struct RollbackRequest {
     pub dry_run: bool,
 }
 
-/// The deployment whose networks are to become overlay networks, which span the nodes.
+/// The deployment whose networks are to move to the mesh, which spans the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MigrateToOverlayRequest {
+pub struct MigrateToMeshRequest {
     /// The project's name.
     pub project: ProjectName,
     /// Refuse if the deployment is no longer at this version.

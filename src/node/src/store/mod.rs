@@ -34,7 +34,7 @@ use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, Random};
 use super::{
     Effect, Now,
     cluster::{Cluster, ClusterConfig},
-    host::{Host, overlay::AddressAllocator},
+    host::{Host, address_allocator::AddressAllocator},
     projects::Projects,
     secrets::lock::SecretsLock,
 };

@@ -90,7 +90,7 @@ impl Store {
         }
     }
 
-    /// When a subnet of the overlay network that this node has recently reserved may be used for containers that wait
+    /// When a subnet of the mesh's range that this node has recently reserved may be used for containers that wait
     /// for an address.
     pub(crate) fn addresses_due(&self) -> Option<MonotonicTime> {
         let may_write = self.cluster.may_write() && !self.state.has_left(self.me);

@@ -5,7 +5,7 @@ use fizz_model::{TemplateHash, spec::HealthTest};
 use serde_json::{Value, json};
 
 use super::harness::Harness;
-use crate::{ParsedCompose, projects::definition::overlay_template_hash};
+use crate::{ParsedCompose, projects::definition::mesh_template_hash};
 
 fn web(image: &str, test: &str) -> Value {
     json!({"web": {"image": image, "x-fizz": {"monitor": {"test": test}}}})
@@ -60,7 +60,7 @@ fn the_template_hash_in_the_mesh_has_the_sorted_engine_networks() {
         });
         let project = ParsedCompose::parse(&model).unwrap().extended_project();
         let web = project.service(&"web".parse().unwrap()).unwrap();
-        overlay_template_hash(TemplateHash(0), &web.base, &web.extension).0
+        mesh_template_hash(TemplateHash(0), &web.base, &web.extension).0
     };
     let in_mesh = 0x6f76_6572_6c61_7900_0000_0000_0000_0000;
     assert_eq!(hash(&[]), in_mesh);

@@ -19,7 +19,7 @@ mod logins;
 mod late_reports;
 mod crashes;
 mod outside_stops;
-mod overlay;
+mod mesh;
 mod partitions;
 mod preflight;
 mod pruning;

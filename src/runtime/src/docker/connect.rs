@@ -85,8 +85,8 @@ pub(super) struct Engine {
     pub(super) default_log_config: OnceCell<HostConfigLogConfig>,
     /// Whether this process has started a build with the engine's BuildKit.
     pub(super) has_used_buildkit: AtomicBool,
-    /// Whether new containers should use the [hook](super::hook), once that is known.
-    pub(super) is_hook_usable: tokio::sync::Mutex<Option<bool>>,
+    /// Whether new containers should use the [OCI hook](super::oci_hook), once that is known.
+    pub(super) is_oci_hook_usable: tokio::sync::Mutex<Option<bool>>,
     /// Whether images declare volumes. An entry never expires, as an image's id is the hash of its content.
     pub(super) declares_volumes: Mutex<BTreeMap<ImageId, bool>>,
     /// Whether the engine has failed to answer since, so that its version must be queried again.
@@ -318,7 +318,7 @@ async fn connect(socket: &Path, selector: &EngineSelector) -> Result<Engine, Run
         api,
         socket: socket.to_owned(),
         default_log_config,
-        is_hook_usable: tokio::sync::Mutex::default(),
+        is_oci_hook_usable: tokio::sync::Mutex::default(),
         declares_volumes: Mutex::default(),
         has_used_buildkit: AtomicBool::new(false),
         stale,

@@ -21,7 +21,7 @@ use super::{
     flavour::Flavour,
     images,
     listing::list_containers,
-    observed::{InspectedContainer, has_hook_device, observed_container},
+    observed::{InspectedContainer, has_oci_hook_device, observed_container},
     podman, podman_limits,
 };
 use crate::{
@@ -146,7 +146,7 @@ pub(super) async fn inspect_container(
     id: &str,
 ) -> Result<Option<InspectedContainer>, RuntimeError> {
     let Some(response) = inspect_if_exists(engine, id).await? else { return Ok(None) };
-    let runs_hook = response.host_config.as_ref().is_some_and(has_hook_device);
+    let runs_oci_hook = response.host_config.as_ref().is_some_and(has_oci_hook_device);
     let labels = response.config.as_ref().and_then(|config| config.labels.as_ref());
     let sandbox = labels.and_then(|label| label.get(labels::SANDBOX)).cloned();
     let mut container = observed_container(response);
@@ -158,7 +158,7 @@ pub(super) async fn inspect_container(
         // the namespace, but a stopped container cannot be started in it again.
         container.namespace_owners.push(RuntimeId(sandbox.into()));
     }
-    Ok(container.map(|observed| InspectedContainer { observed, runs_hook }))
+    Ok(container.map(|observed| InspectedContainer { observed, runs_oci_hook }))
 }
 
 pub(super) async fn create(

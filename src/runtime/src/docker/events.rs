@@ -96,7 +96,7 @@ async fn disconnection(
     let actor = message.actor?;
     // The event's subject, its `Actor`: Docker's is the network, Podman's the container.
     let mut attributes = actor.attributes.unwrap_or_default();
-    // A container with the hook leaves the network `none`, whose driver this is, whenever it ends.
+    // A container with the OCI hook leaves the network `none`, whose driver this is, whenever it ends.
     if attributes.get("type").is_some_and(|driver| driver == "null") {
         return None;
     }

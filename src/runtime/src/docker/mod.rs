@@ -19,7 +19,7 @@ mod events;
 mod flavour;
 mod frames;
 mod handle;
-mod hook;
+mod oci_hook;
 mod http_client;
 mod freezer;
 mod images;
@@ -27,7 +27,7 @@ mod listing;
 mod log_config;
 mod logs;
 mod lookups;
-mod neighbours;
+mod inventory;
 mod networks;
 mod observed;
 mod pause_networks;
@@ -67,8 +67,8 @@ use super::{
 };
 
 pub use self::{
-    buildkit::confined::BuildConfinement, flavour::Flavour, handle::Docker, hook::Hook,
-    neighbours::Neighbour, observed::InspectedContainer,
+    buildkit::confined::BuildConfinement, flavour::Flavour, handle::Docker,
+    inventory::RunningContainer, observed::InspectedContainer, oci_hook::OciHook,
 };
 
 impl Docker {

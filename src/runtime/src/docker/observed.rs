@@ -13,13 +13,13 @@ use crate::{
     labels,
 };
 
-/// The qualified name of the device that makes a container run the [hook](super::hook).
-pub(super) const HOOK_DEVICE: &str = "fizz.internal/mesh=link";
+/// The qualified name of the device that makes a container run the [OCI hook](super::oci_hook).
+pub(super) const OCI_HOOK_DEVICE: &str = "fizz.internal/mesh=link";
 
-/// Whether a container with these settings has [`HOOK_DEVICE`].
-pub(super) fn has_hook_device(host: &HostConfig) -> bool {
+/// Whether a container with these settings has [`OCI_HOOK_DEVICE`].
+pub(super) fn has_oci_hook_device(host: &HostConfig) -> bool {
     let requests = host.device_requests.iter().flatten();
-    requests.flat_map(|request| request.device_ids.iter().flatten()).any(|id| id == HOOK_DEVICE)
+    requests.flat_map(|request| request.device_ids.iter().flatten()).any(|id| id == OCI_HOOK_DEVICE)
 }
 
 /// The state of a container, and how it gets into the mesh.
@@ -27,8 +27,8 @@ pub(super) fn has_hook_device(host: &HostConfig) -> bool {
 pub struct InspectedContainer {
     /// Its state.
     pub observed: ObservedContainer,
-    /// Whether it runs the hook at its start.
-    pub runs_hook: bool,
+    /// Whether it runs the OCI hook at its start.
+    pub runs_oci_hook: bool,
 }
 
 /// The state of a container; `None` if Fizz did not create it.
@@ -38,11 +38,11 @@ pub(super) fn observed_container(response: ContainerInspectResponse) -> Option<O
     let label = |name: &str| labels.get(name).map(String::as_str);
     let settings = response.network_settings.unwrap_or_default();
     let host = response.host_config.unwrap_or_default();
-    // A container with the hook is in the mesh, whichever networks of the engine it has joined in addition.
+    // A container with the OCI hook is in the mesh, whichever networks of the engine it has joined in addition.
     let is_connected =
-        !has_hook_device(&host) && host.network_mode.as_deref().is_none_or(has_networks);
+        !has_oci_hook_device(&host) && host.network_mode.as_deref().is_none_or(has_networks);
     let networks =
-        if has_hook_device(&host) { None } else { settings.networks }.unwrap_or_default();
+        if has_oci_hook_device(&host) { None } else { settings.networks }.unwrap_or_default();
     let names: BTreeSet<String> = networks.keys().cloned().collect();
     let addresses: BTreeMap<String, String> = networks
         .into_iter()

@@ -54,10 +54,10 @@ async fn process_in_other_network(engine: &Engine, id: &str) -> Option<i64> {
     let container = inspect(engine, id).await.ok()?;
     let mode = container.host_config?.network_mode?;
     let joins_namespace = mode.starts_with("container:") || mode.starts_with("ns:");
-    // With the hook, the mesh's link is either the only one, or one beside those of the engine's networks.
+    // With the OCI hook, the mesh's link is either the only one, or one beside those of the engine's networks.
     let all_labels = container.config?.labels.unwrap_or_default();
-    let may_have_hook = mode == "none" || all_labels.contains_key(labels::MESH_LINK);
-    if !joins_namespace && !may_have_hook {
+    let may_have_oci_hook = mode == "none" || all_labels.contains_key(labels::MESH_LINK);
+    if !joins_namespace && !may_have_oci_hook {
         return None;
     }
     container.state?.pid

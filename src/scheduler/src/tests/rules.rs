@@ -223,10 +223,10 @@ fn a_port_published_by_all_nodes_conflicts_with_no_container() {
     let ports = json!([port("80", "ingress"), port("81", "host")]);
     let bridge_service = json!({"ports": ports, "network_mode": "bridge"});
     let project = project(&json!({"a": {"ports": ports}, "b": bridge_service}), &json!({}));
-    let claimed_ports = |name: &str, uses_overlay: bool| -> Vec<u16> {
+    let claimed_ports = |name: &str, uses_mesh: bool| -> Vec<u16> {
         let spec = &project.services[&name.parse().unwrap()];
         let rules = PlacementRules::from_spec(spec, &project);
-        let rules = if uses_overlay { rules.with_overlay(spec) } else { rules };
+        let rules = if uses_mesh { rules.with_overlay(spec) } else { rules };
         rules.resource_claim().ports.iter().map(|port| port.port).collect()
     };
     assert_eq!((claimed_ports("a", false), claimed_ports("a", true)), (vec![80, 81], vec![81]));

@@ -1,4 +1,4 @@
-//! The addresses of containers in the overlay network.
+//! The addresses of containers in the mesh.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::codec_error::CodecError;
 
-/// An overlay address that is allocated to a container. Each IPv4 address has an IPv6 address that is derived from it.
+/// A mesh address that is allocated to a container. Each IPv4 address has an IPv6 address that is derived from it.
 /// That one is allocated only while a program in the container listens on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IpAllocation {
-    /// The address in the overlay.
+    /// The address in the mesh.
     pub address: IpAddr,
     /// The container's id.
     pub container: ContainerId,

@@ -269,14 +269,16 @@ impl ContainerRecord {
     }
 
     /// Whether it counts as a failure of its version: it failed, is unhealthy, failed its liveness check, or was
-    /// restarted and has not run for longer than `monitor` since. A container that was stopped on request does not
+    /// restarted and has not run for longer than `monitor_period` since. A container that was stopped on request does not
     /// count.
     #[must_use]
-    pub fn is_failing(&self, time_in_state: Millis, monitor: Millis) -> bool {
+    pub fn is_failing(&self, time_in_state: Millis, monitor_period: Millis) -> bool {
         let is_unhealthy = match self.state {
             ContainerState::Failed | ContainerState::Unhealthy => true,
             ContainerState::Pending => self.consecutive_restarts > 0,
-            ContainerState::Running => self.consecutive_restarts > 0 && time_in_state <= monitor,
+            ContainerState::Running => {
+                self.consecutive_restarts > 0 && time_in_state <= monitor_period
+            }
             ContainerState::Healthy | ContainerState::Stopped => false,
         };
         !self.stopped_on_request && (is_unhealthy || self.liveness_failed)

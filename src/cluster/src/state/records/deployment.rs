@@ -21,7 +21,7 @@ pub struct DeploymentRecord {
     pub files: Vec<String>,
     /// When it was last changed.
     pub updated: WallTime,
-    /// Whether it has overlay networks, which span the nodes through WireGuard. Otherwise each node's runtime has
+    /// Whether it uses the mesh, which spans the nodes through WireGuard. Otherwise each node's runtime has
     /// networks of its own.
     pub overlay: bool,
     /// The options of its removal, while it is being removed. This record is deleted last.

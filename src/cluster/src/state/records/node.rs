@@ -119,7 +119,7 @@ pub struct NodeSettings {
     pub availability: Availability,
 }
 
-/// A node's settings for the WireGuard mesh, which carries the overlay network of the containers.
+/// A node's settings for the WireGuard mesh, which carries the traffic of the containers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeshRecord {
     /// The public key of its WireGuard device.
@@ -135,7 +135,7 @@ pub struct MeshRecord {
     pub degraded: bool,
     /// The reason why its firewall forwards the published ports, and not the eBPF programs. `None`: the programs do.
     pub ingress_degraded: Option<String>,
-    /// The subnets of the overlay network that it has reserved for its containers, each with the time of the
+    /// The subnets of the mesh's range that it has reserved for its containers, each with the time of the
     /// reservation.
     pub claims: BTreeMap<Ipv4Net, WallTime>,
 }

@@ -149,7 +149,7 @@ pub enum Role {
 /// A container's addresses on a network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
-    /// The IPv4 address in the overlay.
+    /// The IPv4 address in the mesh.
     pub v4: Option<Ipv4Addr>,
     /// The address in the cluster's IPv6 prefix.
     pub v6: Option<Ipv6Addr>,

@@ -74,7 +74,8 @@ impl ExecutorState {
                 return Ok(());
             }
             self.report_activity(launch, Activity::Starting).await;
-            let InspectedContainer { observed, runs_hook } = self.inspect_before_start(id).await?;
+            let InspectedContainer { observed, runs_oci_hook } =
+                self.inspect_before_start(id).await?;
             let is_running = matches!(observed.state, RuntimeState::Running { .. });
             if !is_running {
                 servers_reachable?;
@@ -90,7 +91,7 @@ impl ExecutorState {
                 if observed.name != launch.name.as_str() {
                     self.claim_name(launch, id).await?;
                 }
-                self.attach_to_mesh(launch, runs_hook).await?;
+                self.attach_to_mesh(launch, runs_oci_hook).await?;
                 if let Err(error) = self.runtime.start(id).await {
                     return Err(with_port_users(launch, runtime_failure(error)).await);
                 }
@@ -112,7 +113,7 @@ impl ExecutorState {
             Some(docker) => docker.inspect_container(id).await.map_err(runtime_failure)?,
             None => {
                 let observed = self.runtime.observe(id).await.map_err(runtime_failure)?;
-                observed.map(|observed| InspectedContainer { observed, runs_hook: false })
+                observed.map(|observed| InspectedContainer { observed, runs_oci_hook: false })
             }
         };
         inspected.ok_or_else(|| {

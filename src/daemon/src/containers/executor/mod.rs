@@ -37,7 +37,7 @@ use fizz_runtime::{KeyedLocks, Runtime, RuntimeError};
 pub(crate) use login::Logins;
 
 use super::{
-    attach_hook::AttachHook, container_inspector::ContainerInspector, pull_times::PullTimes,
+    container_inspector::ContainerInspector, oci_hook::OciHookServer, pull_times::PullTimes,
 };
 use crate::{
     clock::Clock, data::data_watcher::DataWatcher, file_sets::FileSets, history::Recorder,
@@ -65,7 +65,7 @@ struct ExecutorState {
     node: NodeHandle,
     runtime: Arc<dyn Runtime>,
     mesh: Option<MeshController>,
-    hook: Option<Arc<AttachHook>>,
+    oci_hook: Option<Arc<OciHookServer>>,
     peers: Peers,
     data: Arc<DataWatcher>,
     images: NodeImages,
@@ -107,7 +107,7 @@ impl Executor {
             node: services.node.clone(),
             runtime: Arc::clone(&services.runtime),
             mesh: services.mesh.clone(),
-            hook: services.hook.clone(),
+            oci_hook: services.oci_hook.clone(),
             peers: services.peers.clone(),
             data: Arc::clone(&services.data),
             images: services.images.clone(),

@@ -3,7 +3,7 @@
 //! | Engine | The namespace |
 //! |---|---|
 //! | Podman, containerd | Fizz creates it, and the container starts in it |
-//! | Docker with the [hook](crate::containers::attach_hook) | Docker creates it at each start, and the hook has it attached |
+//! | Docker with the [OCI hook](crate::containers::oci_hook) | Docker creates it at each start, and the OCI hook has it attached |
 //! | Docker without | A pause container holds it |
 
 use std::{net::Ipv4Addr, path::PathBuf};
@@ -26,8 +26,8 @@ use super::{
 };
 use crate::{
     containers::{
-        attach_hook::AttachHook,
         mesh_link::MeshLink,
+        oci_hook::OciHookServer,
         sandbox::{namespace_name, namespace_path},
     },
     mesh::MeshController,
@@ -64,8 +64,8 @@ impl ExecutorState {
         let DesiredSandbox { request: sandbox, link, .. } = desired;
         keep_only_engine_networks(launch, request)?;
         request.spec.labels.extend(link.to_label().map(|it| (labels::MESH_LINK.to_owned(), it)));
-        if self.may_use_hook(launch).await? {
-            AttachHook::add_to(&mut request.spec, launch.container, &link);
+        if self.may_use_oci_hook(launch).await? {
+            OciHookServer::add_to(&mut request.spec, launch.container, &link);
             if let Some(docker) = self.runtime.docker_api()
                 && may_share_shim(launch, &request.spec)
             {
@@ -99,15 +99,15 @@ impl ExecutorState {
     pub(super) async fn attach_to_mesh(
         &self,
         launch: &Launch,
-        runs_hook: bool,
+        runs_oci_hook: bool,
     ) -> Result<(), Failure> {
-        if runs_hook
+        if runs_oci_hook
             && let Some(address) = launch.address
             && let Some(mesh) = &self.mesh
-            && let Some(hook) = &self.hook
+            && let Some(oci_hook) = &self.oci_hook
         {
-            hook.install().await.map_err(runtime_failure)?;
-            // A hook that waits would block the other containers of its shim.
+            oci_hook.install().await.map_err(runtime_failure)?;
+            // An OCI hook that waits would block the other containers of its shim.
             let configured = mesh.attachments().wait_until_configured(address).await;
             return configured.map(drop).map_err(transient_failure);
         }
@@ -165,14 +165,14 @@ impl ExecutorState {
             .map_err(|error| permanent_failure(error.to_string()))
     }
 
-    /// Whether a new container gets the hook. An older binary could not start it, so none does while one may return.
-    async fn may_use_hook(&self, launch: &Launch) -> Result<bool, Failure> {
-        let Some(hook) = &self.hook else { return Ok(false) };
+    /// Whether a new container gets the OCI hook. An older binary could not start it, so none does while one may return.
+    async fn may_use_oci_hook(&self, launch: &Launch) -> Result<bool, Failure> {
+        let Some(oci_hook) = &self.oci_hook else { return Ok(false) };
         let has_older_members = self.node.views.borrow().state.supports(ENGINE_NETWORKS).is_err();
         if has_older_members || launch.spec.oci_runtime.is_some() {
             return Ok(false);
         }
-        hook.install().await.map_err(runtime_failure)
+        oci_hook.install().await.map_err(runtime_failure)
     }
 
     /// The runtime, if it is Docker itself.

@@ -62,7 +62,7 @@ pub(crate) struct ProbeTarget {
     pub(crate) container: ContainerId,
     /// The runtime's id of the container.
     pub(crate) runtime_id: RuntimeId,
-    /// Its address in the overlay network, if it has one.
+    /// Its address in the mesh, if it has one.
     pub(crate) address: Option<Ipv4Addr>,
 }
 

@@ -26,7 +26,7 @@ const PREDEFINED_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 
 /// A running container, whoever has created it.
 #[derive(Clone, Debug)]
-pub struct Neighbour {
+pub struct RunningContainer {
     /// Its name.
     pub name: String,
     /// The name of its image.
@@ -94,13 +94,13 @@ impl Docker {
 
     /// All running containers.
     #[doc(hidden)]
-    pub async fn neighbours(&self) -> Result<Vec<Neighbour>, RuntimeError> {
+    pub async fn neighbours(&self) -> Result<Vec<RunningContainer>, RuntimeError> {
         let engine = self.connection.engine().await?;
         let listed = list_containers(&engine, Some(("status", "running"))).await;
         let listed = listed.map_err(|error| {
             engine.error(error, error_context("list", "containers of", "the node"))
         })?;
-        Ok(listed.into_iter().map(neighbour).collect())
+        Ok(listed.into_iter().map(running_container).collect())
     }
 }
 
@@ -111,10 +111,10 @@ fn is_local(network: &Network) -> bool {
         && network.config_only != Some(true)
 }
 
-fn neighbour(listed: ContainerSummary) -> Neighbour {
+fn running_container(listed: ContainerSummary) -> RunningContainer {
     let name = listed.names.iter().flatten().next().map(|name| name.trim_start_matches('/'));
     let networks = listed.network_settings.and_then(|settings| settings.networks);
-    Neighbour {
+    RunningContainer {
         name: name.unwrap_or_default().to_owned(),
         image: listed.image.unwrap_or_default(),
         labels: listed.labels.unwrap_or_default().into_iter().collect(),

@@ -7,7 +7,7 @@ const RETRY_DELAY: Millis = Millis(100);
 
 /// The state of the primary checks of one run of a container.
 #[derive(Clone, Debug)]
-pub(super) struct PrimaryMonitor {
+pub(super) struct PrimaryChecker {
     pub(super) check: PrimaryCheck,
     /// When the next check is due; `None` while one runs.
     pub(super) due: Option<MonotonicTime>,
@@ -15,7 +15,7 @@ pub(super) struct PrimaryMonitor {
     pub(super) failures: u32,
 }
 
-impl PrimaryMonitor {
+impl PrimaryChecker {
     /// Ends a check, which may have no result. Returns whether the container is the primary now.
     pub(super) fn finish(
         &mut self,
@@ -47,7 +47,7 @@ mod tests {
     fn a_primary_keeps_its_role_until_quick_retries_have_failed_too() {
         let test = HealthTest::Shell("true".into());
         let check = PrimaryCheck { test, interval: Millis(1000), timeout: Millis(1), retries: 2 };
-        let mut monitor = PrimaryMonitor { check, due: None, failures: 0 };
+        let mut checker = PrimaryChecker { check, due: None, failures: 0 };
         let mut is_primary = false;
         for (passed, expected) in [
             (Some(false), (false, 1000)),
@@ -59,8 +59,8 @@ mod tests {
             (Some(false), (false, 1000)),
             (None, (false, 1000)),
         ] {
-            is_primary = monitor.finish(passed, is_primary, MonotonicTime(0));
-            assert_eq!((is_primary, monitor.due.unwrap().0), expected);
+            is_primary = checker.finish(passed, is_primary, MonotonicTime(0));
+            assert_eq!((is_primary, checker.due.unwrap().0), expected);
         }
     }
 }

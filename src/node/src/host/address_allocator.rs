@@ -1,4 +1,4 @@
-//! Allocates the addresses of this node's containers in the overlay network. They come from the blocks that the node
+//! Allocates the addresses of this node's containers in the mesh. They come from the blocks that the node
 //! claims in its *mesh record*, the replicated record of its WireGuard settings.
 //!
 //! A node allocates addresses from its own blocks only. It uses a new block after a delay, so that the other nodes can
@@ -26,7 +26,7 @@ pub(crate) const CLAIM_DELAY: Millis = Millis(1_000);
 const OTHER_IMPORT: ContainerId = ContainerId(0);
 const NEW_IMPORT: ContainerId = ContainerId(u128::MAX);
 
-/// Allocates the overlay addresses of this node's containers.
+/// Allocates the mesh addresses of this node's containers.
 #[derive(Debug)]
 pub(crate) struct AddressAllocator {
     me: NodeId,
@@ -76,7 +76,7 @@ impl AddressAllocator {
         }
     }
 
-    /// The address ranges of the overlay.
+    /// The address ranges of the mesh.
     pub(crate) fn plan(&self) -> AddressLayout {
         self.plan
     }

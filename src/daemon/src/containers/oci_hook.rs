@@ -1,4 +1,4 @@
-//! Both ends of Docker's [`Hook`]: the program that the OCI runtime runs before a container's process, and the server in
+//! Both ends of the [`OciHook`]: the program that the OCI runtime runs before a container's process, and the server in
 //! the daemon that connects the container to the mesh meanwhile.
 //!
 //! The program passes on the container's OCI state, and gets an error message, which is empty after a success. It knows
@@ -21,7 +21,7 @@ use fizz_io::atomic_file;
 use fizz_model::{ContainerId, spec::ContainerSpec};
 use fizz_network::Namespace;
 use fizz_node::NodeView;
-use fizz_runtime::{Hook, Runtime, RuntimeError, labels};
+use fizz_runtime::{OciHook, Runtime, RuntimeError, labels};
 use serde::Deserialize;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -38,7 +38,7 @@ use crate::{
     upgrade::{binaries::current_exe, trial::is_trial},
 };
 
-/// The argument that makes the binary the hook's program.
+/// The argument that makes the binary the OCI hook's program.
 const COMMAND: &str = "attach-container";
 
 /// The name of the socket in the directory for runtime files.
@@ -62,8 +62,8 @@ struct OciState {
     annotations: BTreeMap<String, String>,
 }
 
-/// Runs the hook's program, if these arguments of the binary ask for it.
-pub fn run_attach_hook(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+/// Runs the OCI hook's program, if these arguments of the binary ask for it.
+pub fn run_oci_hook(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let [command, socket]: [OsString; 2] = arguments.collect::<Vec<_>>().try_into().ok()?;
     if command != COMMAND {
         return None;
@@ -90,17 +90,17 @@ fn ask_daemon(socket: &Path) -> io::Result<String> {
     Ok(message.to_owned())
 }
 
-/// The daemon's end of the hook.
-pub(crate) struct AttachHook {
+/// The daemon's end of the OCI hook.
+pub(crate) struct OciHookServer {
     socket: PathBuf,
-    /// `None` if this daemon can't serve the hook.
+    /// `None` if this daemon can't serve the OCI hook.
     listener: Option<UnixListener>,
     runtime: Arc<dyn Runtime>,
     mesh: MeshController,
     views: watch::Receiver<Arc<NodeView>>,
 }
 
-impl AttachHook {
+impl OciHookServer {
     /// Opens the socket. Requests wait there until [`Self::serve`] runs.
     pub(crate) fn open(
         run_dir: &Path,
@@ -115,9 +115,9 @@ impl AttachHook {
         Self { listener: listener.ok(), socket, runtime, mesh, views }
     }
 
-    /// Gives the engine the hook if it can run one, and returns whether new containers should use it.
+    /// Gives the engine the OCI hook if it can run one, and returns whether new containers should use it.
     pub(crate) async fn install(&self) -> Result<bool, RuntimeError> {
-        // The predecessor's hook stays during a trial, as this binary may be faulty, and is deleted if it fails.
+        // The predecessor's OCI hook stays during a trial, as this binary may be faulty, and is deleted if it fails.
         if is_trial() {
             return Ok(false);
         }
@@ -128,13 +128,13 @@ impl AttachHook {
         }
         let arguments = ["fizz", COMMAND, &self.socket.to_string_lossy()].map(str::to_owned);
         docker
-            .install_hook(&Hook { program: program.to_owned(), arguments: arguments.into() })
+            .install_hook(&OciHook { program: program.to_owned(), arguments: arguments.into() })
             .await
     }
 
-    /// Makes a container run the hook, and gives it what the server needs to know.
+    /// Makes a container run the OCI hook, and gives it what the server needs to know.
     pub(crate) fn add_to(spec: &mut ContainerSpec, container: ContainerId, link: &MeshLink) {
-        Hook::add_to(spec);
+        OciHook::add_to(spec);
         spec.annotations.insert(labels::CONTAINER.to_owned(), container.to_string());
         spec.annotations.remove(labels::MESH_LINK);
         spec.annotations.extend(link.to_label().map(|it| (labels::MESH_LINK.to_owned(), it)));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use fizz_model::{NodeId, spec::ProjectSpec};
 use fizz_node::NodeView;
-use fizz_runtime::{Neighbour, labels};
+use fizz_runtime::{RunningContainer, labels};
 use fizz_wire::EngineContainer;
 use tokio::sync::OnceCell;
 
@@ -19,23 +19,23 @@ use crate::{
 /// What the engine has in which a project runs before it moves to the mesh.
 pub(super) struct HomeEngine {
     /// The running containers of other projects and tools.
-    pub(super) neighbours: Vec<Neighbour>,
+    pub(super) other_containers: Vec<RunningContainer>,
     /// Its networks, or at least those that the project names as external.
     pub(super) networks: BTreeSet<String>,
     /// Why it has not listed its networks. It may then have any network.
     pub(super) network_failure: Option<String>,
-    pub(super) has_hook: bool,
+    pub(super) has_oci_hook: bool,
 }
 
 /// What the engines have beside one project. The checks of a request share it, so that they all get the same answers, and
 /// the engine is asked only once.
-pub(super) struct Neighbourhood {
+pub(super) struct EngineInventory {
     trust: Trust,
     networks: OnceCell<ExistingNetworks>,
-    containers: OnceCell<Vec<Neighbour>>,
+    containers: OnceCell<Vec<RunningContainer>>,
 }
 
-impl Neighbourhood {
+impl EngineInventory {
     pub(super) fn new(trust: Trust) -> Self {
         Self { trust, networks: OnceCell::new(), containers: OnceCell::new() }
     }
@@ -50,7 +50,7 @@ impl Neighbourhood {
         &self,
         app: &App,
         project: &ProjectSpec,
-    ) -> ApiResult<&[Neighbour]> {
+    ) -> ApiResult<&[RunningContainer]> {
         let listed = self.containers.get_or_try_init(|| list(app, project, self.trust)).await?;
         Ok(listed.as_slice())
     }
@@ -66,13 +66,13 @@ impl Neighbourhood {
             return self.engine_of_member(app, project, node).await;
         }
         let Some(docker) = app.backend.runtime.docker_api() else { return Ok(None) };
-        let neighbours = self.containers(app, project).await?.to_vec();
+        let other_containers = self.containers(app, project).await?.to_vec();
         let existing = self.networks(app, project).await;
         Ok(Some(HomeEngine {
-            neighbours,
+            other_containers,
             networks: existing.local.clone(),
             network_failure: existing.failure.clone(),
-            has_hook: docker.has_hook().await?,
+            has_oci_hook: docker.has_hook().await?,
         }))
     }
 
@@ -93,12 +93,12 @@ impl Neighbourhood {
         if !contents.has_docker_api {
             return Ok(None);
         }
-        let containers = contents.containers.into_iter().map(neighbour).collect();
+        let containers = contents.containers.into_iter().map(running_container).collect();
         Ok(Some(HomeEngine {
-            neighbours: visible_neighbours(app, project, self.trust, containers),
+            other_containers: visible_containers(app, project, self.trust, containers),
             networks: contents.networks,
             network_failure: None,
-            has_hook: contents.has_hook,
+            has_oci_hook: contents.has_hook,
         }))
     }
 }
@@ -114,31 +114,33 @@ fn other_home(view: &NodeView, project: &ProjectSpec) -> Option<NodeId> {
     nodes.into_iter().find(|node| !view.is_dead(*node) && !view.state.has_left(*node))
 }
 
-fn neighbour(EngineContainer { name, image, labels, networks }: EngineContainer) -> Neighbour {
-    Neighbour { name, image, labels, networks }
+fn running_container(
+    EngineContainer { name, image, labels, networks }: EngineContainer,
+) -> RunningContainer {
+    RunningContainer { name, image, labels, networks }
 }
 
-async fn list(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResult<Vec<Neighbour>> {
+async fn list(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResult<Vec<RunningContainer>> {
     let Some(docker) = app.backend.runtime.docker_api() else { return Ok(vec![]) };
-    Ok(visible_neighbours(app, project, trust, docker.neighbours().await?))
+    Ok(visible_containers(app, project, trust, docker.neighbours().await?))
 }
 
 /// Leaves out the project's own containers, and what the client may not learn.
-fn visible_neighbours(
+fn visible_containers(
     app: &App,
     project: &ProjectSpec,
     trust: Trust,
-    mut neighbours: Vec<Neighbour>,
-) -> Vec<Neighbour> {
-    neighbours.retain(|it| {
+    mut other_containers: Vec<RunningContainer>,
+) -> Vec<RunningContainer> {
+    other_containers.retain(|it| {
         labels::project_of(&it.labels).is_none_or(|owner| owner != project.name.as_str())
             && !it.labels.contains_key(labels::SANDBOX_OF)
     });
     // A limited token does not learn the names of other containers.
     if trust != Trust::Trusted || !app.projects.is_all() {
-        for neighbour in &mut neighbours {
-            "(hidden)".clone_into(&mut neighbour.name);
+        for other in &mut other_containers {
+            "(hidden)".clone_into(&mut other.name);
         }
     }
-    neighbours
+    other_containers
 }

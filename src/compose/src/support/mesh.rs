@@ -32,7 +32,7 @@ pub(super) const IGNORED_KEYS: &[(&str, ValueFilter, &str)] = &[
 ];
 
 /// Keys that only have an effect if networks span the nodes.
-pub(super) const OVERLAY_ONLY_KEYS: &[&str] = &[
+pub(super) const MESH_ONLY_KEYS: &[&str] = &[
     "services.*.x-fizz.export",
     "services.*.x-fizz.ingress",
     "services.*.x-fizz.update.canary_weight",

@@ -1,4 +1,4 @@
-//! Whether a deployment can have overlay networks, which need the mesh between all nodes.
+//! Whether a deployment can use the mesh, which needs all nodes to be in it.
 
 use fizz_cluster::state::{ContainerRecord, Template};
 use fizz_model::{
@@ -7,16 +7,17 @@ use fizz_model::{
 };
 
 use crate::{
-    host::overlay::AddressAllocator, projects::definition::overlay_template_hash, store::Store,
+    host::address_allocator::AddressAllocator, projects::definition::mesh_template_hash,
+    store::Store,
 };
 
 /// Whether networks can span the nodes, because all nodes are in the mesh.
-pub(super) fn can_use_overlay(store: &Store) -> bool {
-    overlay_unavailable_reason(store).is_none()
+pub(super) fn can_use_mesh(store: &Store) -> bool {
+    mesh_unavailable_reason(store).is_none()
 }
 
 /// The reason why networks cannot span the nodes, if there is one.
-pub(super) fn overlay_unavailable_reason(store: &Store) -> Option<String> {
+pub(super) fn mesh_unavailable_reason(store: &Store) -> Option<String> {
     if !store.cluster.is_joined() {
         return Some("this node is not in a cluster, so there is no mesh".to_owned());
     }
@@ -31,7 +32,7 @@ pub(super) fn overlay_unavailable_reason(store: &Store) -> Option<String> {
     ))
 }
 
-/// The hash that an earlier template gets in `fizz rollback`. A project never leaves the overlay, so containers
+/// The hash that an earlier template gets in `fizz rollback`. A project never leaves the mesh, so containers
 /// on the runtime's networks must not count as up to date, while those that differ only by having moved must.
 pub(super) fn hash_for_rollback(
     store: &Store,
@@ -47,7 +48,7 @@ pub(super) fn hash_for_rollback(
     let Some(allocator) = &store.host.address_allocator else {
         return template.hash;
     };
-    let moved = overlay_template_hash(template.hash, spec, extension);
+    let moved = mesh_template_hash(template.hash, spec, extension);
     let has_bridged_container = |hash: TemplateHash| {
         let mut created = store.containers.of_service(key).filter(|it| it.runtime_id.is_some());
         created.any(|it| {
@@ -60,7 +61,7 @@ pub(super) fn hash_for_rollback(
     if is_better { moved } else { template.hash }
 }
 
-/// Whether a container has an address of the overlay network.
+/// Whether a container has an address of the mesh.
 fn has_address(allocator: &AddressAllocator, container: &ContainerRecord) -> bool {
     let mut addresses = container.addresses.values().filter_map(|it| it.parse().ok());
     addresses.any(|address| allocator.plan().contains(address))

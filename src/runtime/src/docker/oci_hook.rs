@@ -1,8 +1,8 @@
-//! The hook that connects a container to the mesh, in place of a pause container.
+//! The OCI hook that connects a container to the mesh, in place of a pause container.
 //!
 //! Docker can't start a container in an existing network namespace. But a device of the Container Device Interface (CDI)
 //! can have a `createRuntime` hook, which runs after the namespaces exist and before the container's process does. The
-//! container is created with that device, and its start fails if the hook fails.
+//! container is created with that device, and its start fails if the OCI hook fails.
 
 use std::{
     fs, io,
@@ -28,15 +28,15 @@ use super::{
     create::SHIM_GROUP,
     errors::error_context,
     images,
-    observed::{HOOK_DEVICE, InspectedContainer},
+    observed::{InspectedContainer, OCI_HOOK_DEVICE},
 };
 use crate::{
     RuntimeError, RuntimeId,
-    cdi::{DYNAMIC_DIR, HOOK_FILE},
+    cdi::{DYNAMIC_DIR, OCI_HOOK_FILE},
     modes,
 };
 
-/// The kind of [`HOOK_DEVICE`].
+/// The kind of [`OCI_HOOK_DEVICE`].
 const KIND: &str = "fizz.internal/mesh";
 
 /// The first version of the API in which Docker lists the devices that it has found.
@@ -46,10 +46,10 @@ const DISCOVERY_API: ApiVersion = ApiVersion(1, 50);
 const DISCOVERY_CHECKS_MAX: u32 = 20;
 const DISCOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The hook has not been tested with these entries of `SecurityOptions`.
+/// The OCI hook has not been tested with these entries of `SecurityOptions`.
 const UNTESTED_SECURITY_OPTIONS: [&str; 3] = ["name=rootless", "name=selinux", "name=userns"];
 
-/// The time after which the OCI runtime kills the hook.
+/// The time after which the OCI runtime kills the OCI hook.
 const TIMEOUT_SECONDS: u32 = 30;
 
 /// The most images of which it is remembered whether they declare volumes.
@@ -59,20 +59,20 @@ const KNOWN_IMAGES_MAX: usize = 1024;
 const LINK_SYSCTL_PREFIXES: [&str; 4] =
     ["net.ipv4.conf.eth0.", "net.ipv4.neigh.eth0.", "net.ipv6.conf.eth0.", "net.ipv6.neigh.eth0."];
 
-/// The program of the hook. It gets the container's OCI state on its standard input.
+/// The program of the OCI hook. It gets the container's OCI state on its standard input.
 #[derive(Clone, Debug)]
-pub struct Hook {
+pub struct OciHook {
     /// The path of the program.
     pub program: PathBuf,
     /// Its arguments, beginning with its own name.
     pub arguments: Vec<String>,
 }
 
-impl Hook {
-    /// Makes a container run the hook at each start.
+impl OciHook {
+    /// Makes a container run the OCI hook at each start.
     pub fn add_to(spec: &mut ContainerSpec) {
         spec.resources.devices.push(DeviceSpec {
-            source: HOOK_DEVICE.to_owned(),
+            source: OCI_HOOK_DEVICE.to_owned(),
             target: String::new(),
             permissions: String::new(),
         });
@@ -103,15 +103,15 @@ impl Hook {
 }
 
 impl Docker {
-    /// Gives the engine the hook, if it can run one. Returns whether new containers should use it. A reboot removes the
+    /// Gives the engine the OCI hook, if it can run one. Returns whether new containers should use it. A reboot removes the
     /// hook, so this must precede every start of a container that has it.
     #[doc(hidden)]
-    pub async fn install_hook(&self, hook: &Hook) -> Result<bool, RuntimeError> {
+    pub async fn install_hook(&self, hook: &OciHook) -> Result<bool, RuntimeError> {
         let engine = self.connection.engine().await?;
         if !engine.supports(DISCOVERY_API) {
             return Ok(false);
         }
-        let mut is_usable = engine.is_hook_usable.lock().await;
+        let mut is_usable = engine.is_oci_hook_usable.lock().await;
         if let Some(is_usable) = *is_usable
             && (!is_usable || spec_path().exists())
         {
@@ -120,15 +120,15 @@ impl Docker {
         Ok(*is_usable.insert(install(&engine, hook).await?))
     }
 
-    /// Whether [`Self::install_hook`] has found that new containers should use the hook.
+    /// Whether [`Self::install_hook`] has found that new containers should use the OCI hook.
     #[doc(hidden)]
     pub async fn has_hook(&self) -> Result<bool, RuntimeError> {
         let engine = self.connection.engine().await?;
-        let is_usable = *engine.is_hook_usable.lock().await;
+        let is_usable = *engine.is_oci_hook_usable.lock().await;
         Ok(is_usable.unwrap_or_else(|| engine.supports(DISCOVERY_API)))
     }
 
-    /// Like [`crate::Runtime::observe`], but also tells whether the container runs the hook.
+    /// Like [`crate::Runtime::observe`], but also tells whether the container runs the OCI hook.
     #[doc(hidden)]
     pub async fn inspect_container(
         &self,
@@ -154,7 +154,7 @@ impl Docker {
         Ok(())
     }
 
-    /// Removes the hook, as when the node leaves the mesh.
+    /// Removes the OCI hook, as when the node leaves the mesh.
     #[doc(hidden)]
     pub fn remove_hook() -> io::Result<()> {
         atomic_file::remove(&spec_path())
@@ -179,10 +179,10 @@ async fn may_declare_volumes(engine: &Engine, id: &ImageId) -> bool {
 }
 
 fn spec_path() -> PathBuf {
-    Path::new(DYNAMIC_DIR).join(HOOK_FILE)
+    Path::new(DYNAMIC_DIR).join(OCI_HOOK_FILE)
 }
 
-async fn install(engine: &Engine, hook: &Hook) -> Result<bool, RuntimeError> {
+async fn install(engine: &Engine, hook: &OciHook) -> Result<bool, RuntimeError> {
     let settings = query_info(engine).await?;
     if settings.cdi_spec_dirs.as_ref().is_none_or(Vec::is_empty) {
         info!("each container gets a pause container, as Docker's feature `cdi` is off");
@@ -198,7 +198,7 @@ async fn install(engine: &Engine, hook: &Hook) -> Result<bool, RuntimeError> {
     }
     for _ in 0..DISCOVERY_CHECKS_MAX {
         let devices = query_info(engine).await?.discovered_devices.unwrap_or_default();
-        if devices.iter().any(|device| device.id.as_deref() == Some(HOOK_DEVICE)) {
+        if devices.iter().any(|device| device.id.as_deref() == Some(OCI_HOOK_DEVICE)) {
             return Ok(true);
         }
         sleep(DISCOVERY_CHECK_INTERVAL).await;
@@ -207,7 +207,7 @@ async fn install(engine: &Engine, hook: &Hook) -> Result<bool, RuntimeError> {
     Ok(false)
 }
 
-/// A setting of the engine under which the hook is not used.
+/// A setting of the engine under which the OCI hook is not used.
 fn untested_setting(settings: &SystemInfo) -> Option<&str> {
     let mut options = settings.security_options.iter().flatten().map(String::as_str);
     let option = options.find(|option| UNTESTED_SECURITY_OPTIONS.contains(option));
