@@ -1,25 +1,18 @@
 //! Runs `x-fizz.monitor` in this node's containers. The results are evidence for the status, and never reach the node.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use fizz_model::{ContainerId, RuntimeId, spec::Monitor};
 use fizz_node::NodeView;
 use tokio_util::sync::CancellationToken;
 
 use super::prober::{ProbeTarget, Prober};
-use crate::{
-    clock::Clock, duty::Duty, evidence::SharedEvidence, node_handle::NodeHandle,
-    services::Services, tasks::Tasks,
-};
+use crate::{clock::Clock, duty::Duty, evidence::SharedEvidence, services::Services, tasks::Tasks};
 
 /// The limit of concurrent monitors.
 const RUNS_MAX: usize = 32;
 
-/// The delay after a run that finds no monitor, because the view has changed since the containers were listed.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-
 pub(crate) struct Monitors {
-    node: NodeHandle,
     prober: Prober,
     evidence: SharedEvidence,
     clock: Clock,
@@ -32,22 +25,16 @@ pub(crate) struct Monitored {
     runtime_id: RuntimeId,
     /// A change of the definition starts the monitor again.
     definition: Arc<str>,
+    monitor: Monitor,
 }
 
 impl Monitors {
     pub(crate) fn new(services: &Services, tasks: &Tasks) -> Self {
         Self {
-            node: services.node.clone(),
             prober: Prober::new(services, tasks),
             evidence: services.evidence.clone(),
             clock: services.clock,
         }
-    }
-
-    /// The monitor of the template that a container runs.
-    fn monitor_of(&self, container: ContainerId) -> Option<Monitor> {
-        let view = self.node.view();
-        view.extension_of(view.state.container(container)?)?.monitor.clone()
     }
 }
 
@@ -59,22 +46,29 @@ impl Duty for Monitors {
 
     fn list(&self, view: &NodeView) -> Option<Vec<Monitored>> {
         let mut items = vec![];
-        for container in view.state.containers_on(view.me) {
+        // While a project is not decoded, the failures of its monitors stay a problem.
+        let mut monitored = BTreeSet::new();
+        let running =
+            view.state.containers_on(view.me).filter(|it| it.state.is_up() && it.one_off.is_none());
+        for container in running {
             let Some(service) = view.state.services().get(&container.service) else { continue };
-            let definition = &service.template_of(container.template_hash).definition;
-            if container.state.is_up()
-                && container.one_off.is_none()
-                && view.extension_of(container).is_some_and(|it| it.monitor.is_some())
-                && let Some(runtime_id) = container.runtime_id.clone()
-            {
+            let Some(extension) = view.extension_of(container) else {
+                monitored.insert(container.id);
+                continue;
+            };
+            if let (Some(monitor), Some(runtime_id)) = (&extension.monitor, &container.runtime_id) {
+                monitored.insert(container.id);
                 items.push(Monitored {
                     container: container.id,
-                    runtime_id,
-                    definition: Arc::clone(definition),
+                    runtime_id: runtime_id.clone(),
+                    definition: Arc::clone(
+                        &service.template_of(container.template_hash).definition,
+                    ),
+                    monitor: monitor.clone(),
                 });
             }
         }
-        self.evidence.lock().retain_monitors(&items.iter().map(|item| item.container).collect());
+        self.evidence.lock().retain_monitors(&monitored);
         Some(items)
     }
 
@@ -83,7 +77,7 @@ impl Duty for Monitors {
     }
 
     async fn run(&self, item: &Monitored, unlisted: &CancellationToken) -> Option<Duration> {
-        let Some(monitor) = self.monitor_of(item.container) else { return Some(RETRY_DELAY) };
+        let monitor = item.monitor.clone();
         let target = ProbeTarget {
             container: item.container,
             runtime_id: item.runtime_id.clone(),

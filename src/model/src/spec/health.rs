@@ -33,7 +33,7 @@ pub struct PrimaryCheck {
 }
 
 /// `x-fizz.monitor` of a service: a check whose failures are only reported. No decision about a container depends on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Monitor {
     /// The command.
     pub test: HealthTest,
@@ -46,7 +46,7 @@ pub struct Monitor {
 }
 
 /// The test of a health check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HealthTest {
     /// No test, even if the image has one.
     Disabled,
@@ -61,7 +61,7 @@ pub enum HealthTest {
 }
 
 /// `health.http`: an HTTP request. A response status from 200 to 399 is healthy.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HttpCheck {
     /// The container's port.
     pub port: u16,
@@ -74,7 +74,7 @@ pub struct HttpCheck {
 }
 
 /// `health.tcp`: a TCP connection. An accepted connection is healthy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TcpCheck {
     /// The container's port.
     pub port: u16,
