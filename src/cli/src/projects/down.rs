@@ -131,19 +131,29 @@ pub(crate) async fn remove(
     if invocation.is_dry_run() {
         return rehearse(invocation, project, &planned).await;
     }
+    let mut signals = ShutdownSignals::new()?;
+    tokio::select! {
+        result = carry_out(invocation, &planned, &mut watch) => result,
+        status = signals.next() => Err(interrupt_error(status)),
+    }
+}
+
+/// Removes the services, the images and the volumes, in this order.
+async fn carry_out(
+    invocation: &Invocation,
+    planned: &PlannedDown,
+    watch: &mut ProjectWatcher<'_>,
+) -> Result<(), CliError> {
+    let Invocation { client, output, .. } = invocation;
     if planned.is_deployed() {
-        let mut signals = ShutdownSignals::new()?;
-        let mut on_progress = |progress: WaitProgress<'_>| watch.show(progress);
-        tokio::select! {
-            result = remove_services(client, &planned, &mut on_progress) => result?,
-            status = signals.next() => return Err(interrupt_error(status)),
-        }
+        remove_services(client, planned, &mut |progress: WaitProgress<'_>| watch.show(progress))
+            .await?;
     }
     let display = &watch.display;
     let mut on_progress = |progress: DownProgress<'_>| show_removal(output, display, progress);
-    remove_images(client, &planned, &mut on_progress).await?;
+    remove_images(client, planned, &mut on_progress).await?;
     display.finish();
-    remove_volumes(client, &planned, &mut on_progress).await?;
+    remove_volumes(client, planned, &mut on_progress).await?;
     display.finish();
     Ok(())
 }

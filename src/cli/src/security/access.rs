@@ -165,7 +165,6 @@ async fn authority(invocation: &Invocation) -> Result<(), CliError> {
     invocation.output.line(certificate.trim_end())
 }
 
-/// The longest certificate that the client accepts.
 #[cfg(test)]
 mod tests {
     use super::*;
