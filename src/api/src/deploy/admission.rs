@@ -106,7 +106,10 @@ async fn find_violations(
     let problems = confinement::check_deploy(&view, project, trust, request, spec, &existing)?;
     if !problems.has_errors() {
         confinement::require_confined_project(&view, project, trust)?;
-    } else if !request.dry_run {
+        // A warning is no violation.
+        return Ok(vec![]);
+    }
+    if !request.dry_run {
         confinement::refuse_violations("the model", &problems)?;
     }
     Ok(problems.sorted().into_iter().map(confinement::field_error).collect())
