@@ -94,7 +94,7 @@ async fn forward_requests(
     mut requests: mpsc::Receiver<fizz_api::PendingRequest>,
     program: mpsc::Sender<PendingRequest>,
 ) {
-    while let Some(pending) = requests.recv().await {
+    while let Some(mut pending) = requests.recv().await {
         let Some(request) = Request::from_inner(pending.request) else {
             let why =
                 "this daemon was built with the library of Fizz 0.6, which lacks this request";
@@ -102,13 +102,22 @@ async fn forward_requests(
             continue;
         };
         let (reply, answer) = oneshot::channel();
-        if program.send(PendingRequest { request, reply }).await.is_err() {
-            return;
-        }
+        // A request whose client has given up meanwhile must not be carried out.
+        let room = tokio::select! {
+            biased;
+            () = pending.reply.closed() => continue,
+            room = program.reserve() => room,
+        };
+        let Ok(room) = room else { return };
+        room.send(PendingRequest { request, reply });
         tokio::spawn(async move {
-            if let Ok(answer) = answer.await {
-                // The client may have disconnected.
-                drop(pending.reply.send(answer.into_inner()));
+            tokio::select! {
+                () = pending.reply.closed() => {}
+                answer = answer => {
+                    if let Ok(answer) = answer {
+                        drop(pending.reply.send(answer.into_inner()));
+                    }
+                }
             }
         });
     }

@@ -1,8 +1,9 @@
 //! The released `Deployer`.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 
-use fizz_api::Delivery;
+use fizz_api::{Delivery, PendingRequest};
+use fizz_io::lock;
 use fizz_model::{ProjectName, ProjectRights};
 use fizz_runtime::BuildMemory;
 use fizz_wire::{Deploy, Deployed, Problem};
@@ -14,15 +15,21 @@ use super::backend::DaemonHandle;
 #[derive(Clone)]
 pub struct Deployer {
     backend: DaemonHandle,
-    /// It is created by the first call, as its tasks need a runtime.
-    inner: Arc<OnceLock<fizz_api::Deployer>>,
+    /// It is created by a call, as its tasks need a runtime.
+    connection: Arc<Mutex<Option<Connection>>>,
+}
+
+struct Connection {
+    deployer: fizz_api::Deployer,
+    /// It closes when the runtime of the tasks is shut down.
+    requests: mpsc::Sender<PendingRequest>,
 }
 
 impl Deployer {
     /// A deployer for the daemon of this backend.
     #[must_use]
     pub fn new(backend: DaemonHandle) -> Self {
-        Self { backend, inner: Arc::default() }
+        Self { backend, connection: Arc::default() }
     }
 
     /// Deploys a project, or plans that. Unless it is trusted, the project is confined like that of an access token for it
@@ -31,8 +38,17 @@ impl Deployer {
         self.deploy_with_rights(deploy, is_trusted, ProjectRights::NONE).await
     }
 
-    fn inner(&self) -> &fizz_api::Deployer {
-        self.inner.get_or_init(|| fizz_api::Deployer::new(self.backend.clone().connect()))
+    fn inner(&self) -> fizz_api::Deployer {
+        let mut connection = lock(&self.connection);
+        connection.take_if(|connection| connection.requests.is_closed());
+        let connection = connection.get_or_insert_with(|| {
+            let backend = self.backend.clone().connect();
+            Connection {
+                requests: backend.requests.clone(),
+                deployer: fizz_api::Deployer::new(backend),
+            }
+        });
+        connection.deployer.clone()
     }
 }
 
