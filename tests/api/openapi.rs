@@ -83,3 +83,13 @@ fn every_reference_in_the_document_resolves() {
         assert!(operation["responses"].as_object().unwrap().len() > 1, "{method} {path}");
     }
 }
+
+#[test]
+fn every_released_schema_keeps_its_name() {
+    let document = serde_json::to_value(fizz_api::document()).unwrap();
+    let released = include_str!("../released/0.6/openapi-schemas.txt").lines();
+    let missing = Vec::from_iter(
+        released.filter(|name| document["components"]["schemas"].get(name).is_none()),
+    );
+    assert_eq!(missing, [""; 0]);
+}

@@ -365,6 +365,8 @@ pub(super) fn document(routes: Vec<Route>) -> OpenApi {
         }
         components = components.schemas_from_iter(schemas);
     }
+    // Clients that were generated from the document of release 0.6 may name this schema.
+    components = components.schema("Revision", Ref::from_schema_name("ProjectVersion"));
     let info = InfoBuilder::new()
         .title("Fizz")
         .version(env!("CARGO_PKG_VERSION"))
