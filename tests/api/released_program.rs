@@ -274,8 +274,8 @@ async fn the_client_deploys_a_compose_file_to_the_node() {
     let project = Project::load(&options, &[], BTreeMap::new()).unwrap();
 
     let request = wire::Deploy { model: project.model, dry_run: true, ..<_>::default() };
-    let planned = submit(&client, &request).await.unwrap();
-    assert_eq!(planned.plan.services[0].action, wire::PlannedAction::Create);
+    let plan: wire::Plan = client.post(&Route::new(&["deployments"]), &request).await.unwrap();
+    assert_eq!(plan.services[0].action, wire::PlannedAction::Create);
     let deployed = submit(&client, &wire::Deploy { dry_run: false, ..request }).await.unwrap();
     assert_eq!(deployed.version, 1);
 
