@@ -1,5 +1,5 @@
 //! Obtains and renews certificates, and manages the ACME [account]. Each node waits for its own delay
-//! ([`NodeView::order_delay`]) before it starts an order that is due, so that usually only one node does.
+//! ([`fizz_node::BaseView::order_delay`]) before it starts an order that is due, so that usually only one node does.
 
 mod account;
 mod store;

@@ -1,5 +1,5 @@
 //! Copies volumes and bind-mounted paths to other nodes, and puts received copies in place. This node's state machine
-//! decides on these tasks ([`NodeView::volume_tasks`]), and gets their results.
+//! decides on these tasks ([`fizz_node::BaseView::volume_tasks`]), and gets their results.
 //!
 //! The state machine *lists* the tasks that it wants in each view. A task is retried until it is *unlisted*: missing
 //! from the latest view.
