@@ -320,10 +320,10 @@ pub mod node {
 }
 
 pub mod proxy {
+    pub use fizz_compat::proxy::{Route, Routes, Supervisor};
     pub use fizz_proxy::{
         Applied, Backend, Certificate, Certificates, Client, DURATION_BOUNDS_MS, Listen, LogEntry,
-        Route, RouteStats, Routes, Scheme, Stats, Supervisor, WithoutBackend, check_certificate,
-        control_socket, serve,
+        RouteStats, Scheme, Stats, WithoutBackend, check_certificate, control_socket, serve,
     };
 }
 

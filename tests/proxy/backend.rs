@@ -7,6 +7,7 @@
 //! | `/hang` | None |
 //! | `/close` | None; the connection is closed |
 //! | `/auth` | With the cookie `session=ann`, status 200 and the user in headers. Otherwise like the others, as a redirect |
+//! | `/only/PORT` | Like the others, with status 404 unless the backend has that port |
 //! | others | The request line, the headers, an empty line and the body |
 
 use std::{
@@ -107,6 +108,8 @@ async fn respond(request: Request<Incoming>, port: u16) -> io::Result<Response<B
         path => {
             let response = if path == "/auth" {
                 response.status(302).header("location", "/login")
+            } else if path.strip_prefix("/only/").is_some_and(|only| only != port.to_string()) {
+                response.status(404)
             } else {
                 response
             };

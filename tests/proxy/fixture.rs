@@ -10,8 +10,10 @@ use std::{
 
 use fizz_model::spec::RouteTls;
 use fizz_proxy::{
-    Applied, Backend, Certificate, Certificates, Listen, Route, Routes, Scheme, Supervisor,
+    Applied, Backend, Certificate, Certificates, Listen, LogEntry, Route, Routes, Scheme,
+    Supervisor,
 };
+use futures_util::StreamExt;
 use tokio::time::{sleep, timeout};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_fizz");
@@ -101,6 +103,10 @@ impl Proxy {
         let applied = self.try_apply().await.unwrap();
         assert!(applied.unbound.is_empty(), "{applied:?}");
         applied.process
+    }
+
+    pub(crate) async fn last_log_entries(&self) -> Vec<LogEntry> {
+        self.supervisor.client().log(10, false).await.unwrap().collect().await
     }
 
     pub(crate) fn restart_daemon(&mut self) {

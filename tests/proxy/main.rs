@@ -13,3 +13,4 @@ mod lifecycle;
 mod requests;
 mod tls;
 mod traefik;
+mod versions;

@@ -26,6 +26,8 @@ pub mod model;
 #[cfg(target_os = "linux")]
 pub mod node;
 #[cfg(target_os = "linux")]
+pub mod proxy;
+#[cfg(target_os = "linux")]
 pub mod reconcile;
 #[cfg(target_os = "linux")]
 pub mod scheduler;

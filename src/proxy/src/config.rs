@@ -90,6 +90,9 @@ pub struct Route {
     pub affinity: bool,
     /// The replicas that get new requests.
     pub backends: Vec<Backend>,
+    /// The replicas by their version, while the service runs several. A file that one version lacks is requested from
+    /// the others.
+    pub versions: Vec<Version>,
     /// The replicas of the service for forward authentication.
     pub auth_backends: Vec<Backend>,
     /// What becomes of requests while no backend accepts them.
@@ -147,6 +150,16 @@ pub struct Backend {
     pub address: SocketAddr,
     /// Its share of the route's requests. With 0 it gets only those that no other backend accepts.
     pub weight: u32,
+}
+
+/// The replicas that run one version of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// Those that are among the route's backends.
+    pub active: Vec<SocketAddr>,
+    /// Those that are about to stop. They get only requests that another version has answered with 404, and only if no
+    /// active replica can.
+    pub terminating: Vec<SocketAddr>,
 }
 
 /// All certificates of a node, and its answers to ACME challenges (RFC 8555, section 8).

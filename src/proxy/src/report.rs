@@ -61,7 +61,7 @@ pub struct LogEntry {
     pub duration_us: u64,
     /// The service of the request's route.
     pub service: Option<String>,
-    /// The backend that was tried last.
+    /// The backend that has answered, or was tried last.
     pub backend: Option<SocketAddr>,
     /// Why the proxy answered in place of a backend, in words for people.
     pub error: Option<String>,

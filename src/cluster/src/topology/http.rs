@@ -16,6 +16,7 @@ use fizz_model::{
 use super::{
     Primaries, TopologyView,
     pool::{Backend, Pool, PoolBuilder, Replica},
+    versions::{self, VersionBackends},
 };
 use crate::state::{ClusterState, ContainerRecord};
 
@@ -149,6 +150,21 @@ impl<'a> HttpBackends<'a> {
         })
     }
 
+    /// The backends in the [pool](Self::pool) of a route by their version, if there are several versions. A service with a
+    /// primary has none, as its other replicas must get no request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn versions(&self, spec: &ServiceSpec, pool: &Pool) -> Vec<VersionBackends> {
+        if spec.x_fizz.primary.is_some() {
+            return vec![];
+        }
+        versions::split(pool, self.state, |backend| self.reaches(backend.node))
+    }
+
+    fn reaches(&self, node: NodeId) -> bool {
+        self.mesh.is_none_or(|mesh| mesh.reaches(node))
+    }
+
     /// Whether any replica of a service runs.
     #[must_use]
     pub fn has_running_replica(&self, key: &ServiceKey) -> bool {
@@ -180,7 +196,7 @@ impl<'a> HttpBackends<'a> {
             let Some(address) = self.address(container, spec) else { continue };
             let node = container.node;
             let port = port_of(spec);
-            let is_reachable = self.mesh.is_none_or(|mesh| mesh.reaches(node));
+            let is_reachable = self.reaches(node);
             let primaries = Some(&self.primaries);
             let replica =
                 Replica { container, service, spec: Some(current), is_reachable, primaries };

@@ -33,6 +33,7 @@ mod primaries;
 mod peer_relays;
 #[cfg(test)]
 mod tests;
+mod versions;
 pub mod zone;
 mod zone_cache;
 mod zone_inputs;
@@ -53,5 +54,6 @@ pub use peer_relays::peer_relays;
 pub use plan::{AddressLayout, AddressPlanError};
 pub use pool::{Backend, CanaryGroup, Pool};
 pub use primaries::Primaries;
+pub use versions::{VersionBackends, is_last_of_its_version};
 pub use view::{Isolation, TopologyView, is_behind_nat, mesh_nodes};
 pub use zone_cache::ZoneCache;

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use fizz_cluster::{
     state::{CONSOLE_SERVICE, ContainerRecord, DesiredState, ServiceRecord},
     topology::{
-        DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyInputs, assign_blocks,
-        deployed_imports, deployed_routes, mesh_nodes,
+        self, DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyInputs, VersionBackends,
+        assign_blocks, deployed_imports, deployed_routes, mesh_nodes,
     },
 };
 use fizz_model::{
@@ -15,7 +15,7 @@ use fizz_model::{
     spec::{ForwardAuth, HttpRoute, PathMatch, RestartCondition, ServiceSpec},
 };
 use fizz_node::{NodeView, TopologyChange, sources::webhook_path};
-use fizz_proxy::{Backend, Route, Routes, WithoutBackend};
+use fizz_proxy::{Backend, Route, Routes, Version, WithoutBackend};
 
 use crate::config::HttpSettings;
 
@@ -146,22 +146,35 @@ fn route(
     let (auth_backends, without_auth_backend) = auth
         .and_then(|auth| auth_backends(auth, &deployed.service, backends, view))
         .unwrap_or_default();
-    let (backends, without_backend) = match import {
-        Some(import) => import_backends(import, deployed.route.port),
-        None => (
-            weighted(&backends.pool(deployed), view.me),
-            without_backend(&deployed.service, deployed.spec, backends, view),
-        ),
-    };
-    Route {
+    let route = Route {
         allow: ingress.allow.iter().map(ToString::to_string).collect(),
         affinity: ingress.affinity,
-        backends,
-        without_backend,
         auth_backends,
         without_auth_backend,
         ..route
+    };
+    if let Some(import) = import {
+        let (backends, without_backend) = import_backends(import, deployed.route.port);
+        return Route { backends, without_backend, ..route };
     }
+    let pool = backends.pool(deployed);
+    Route {
+        backends: weighted(&pool, view.me),
+        versions: backends.versions(deployed.spec, &pool).iter().map(version).collect(),
+        without_backend: without_backend(&deployed.service, deployed.spec, backends, view),
+        ..route
+    }
+}
+
+fn version(backends: &VersionBackends) -> Version {
+    Version {
+        active: backends.active.iter().map(socket_address).collect(),
+        terminating: backends.terminating.iter().map(socket_address).collect(),
+    }
+}
+
+fn socket_address(backend: &topology::Backend) -> SocketAddr {
+    (backend.address, backend.port).into()
 }
 
 /// The local replicas or the gateways of an import, and what happens without them.
@@ -246,7 +259,7 @@ fn auth_backends(
 fn weighted(pool: &Pool, me: NodeId) -> Vec<Backend> {
     let weights = pool.weights_on(me);
     let backends = pool.active.iter().map(|backend| Backend {
-        address: SocketAddr::from((backend.address, backend.port)),
+        address: socket_address(backend),
         weight: weights.get(backend).copied().unwrap_or(0),
     });
     backends.collect()

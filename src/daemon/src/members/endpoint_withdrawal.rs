@@ -36,7 +36,8 @@ impl Peers {
         }
     }
 
-    /// Resolves when neither the mesh, the HTTP proxy nor the relay of this node routes clients to a container.
+    /// Resolves when neither the mesh, the HTTP proxy nor the relay of this node routes clients to a container. The proxy may
+    /// still ask it for a file that another version lacks.
     async fn until_withdrawn(&self, container: ContainerId) {
         if let Some(mesh) = &self.mesh {
             mesh.withdraw_endpoint(container).await;

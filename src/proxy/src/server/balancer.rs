@@ -71,6 +71,10 @@ impl Balancer {
         Self { backends, round_robin_counter: AtomicU64::new(round_robin_counter) }
     }
 
+    pub(super) fn contains(&self, address: SocketAddr) -> bool {
+        self.backends.iter().any(|backend| backend.upstream.endpoint.address == address)
+    }
+
     /// The backend with an id, unless it has just failed.
     pub(super) fn find(
         &self,

@@ -3,6 +3,9 @@
 //! A request is tried a second time only if that cannot repeat an effect (RFC 9110, section 9.2.2): if nothing of it
 //! was sent, or if it is idempotent, has no body and got no answer. While no backend accepts connections, it may be
 //! [held](super::hold).
+//!
+//! While several versions of a service run, a page of one names files that the others lack. So a `GET` or `HEAD` that
+//! gets 404 is also sent to the other versions.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -11,10 +14,11 @@ use std::{
     time::Duration,
 };
 
-use hyper::{Request, Response};
+use hyper::{Method, Request, Response, StatusCode, header::UPGRADE};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
+    balancer::Balancer,
     connect::{Connection, Usage},
     downstream::Downstream,
     error::Error,
@@ -26,7 +30,10 @@ use super::{
 };
 use crate::{
     config::WithoutBackend,
-    limits::{CONNECT_TIMEOUT, HOLD_INTERVAL, RETRY_CONNECT_TIMEOUT, UPLOAD_TIMEOUT},
+    limits::{
+        CONNECT_TIMEOUT, HOLD_INTERVAL, OTHER_VERSION_TIMEOUT, OTHER_VERSIONS_MAX,
+        RETRY_CONNECT_TIMEOUT, UPLOAD_TIMEOUT,
+    },
 };
 
 /// The way of one request to a backend.
@@ -36,8 +43,22 @@ pub(super) struct Dispatch<'a> {
     pub(super) route: &'a Route,
     pub(super) client: IpAddr,
     pub(super) target: Target,
-    /// The backend that was tried last.
+    /// The backend that has answered, or was tried last.
     pub(super) backend: &'a mut Option<SocketAddr>,
+}
+
+/// The response to a request.
+pub(super) struct Answer {
+    pub(super) response: Response<Content>,
+    /// The backend that the balancer has selected. A replica of another version may have responded in its place.
+    pub(super) selected: SocketAddr,
+}
+
+/// Where the next attempt goes.
+struct Selection {
+    upstream: Option<Arc<Upstream>>,
+    without_backend: WithoutBackend,
+    has_other_versions: bool,
 }
 
 /// The backends that can get the request.
@@ -72,16 +93,17 @@ impl From<Error> for Failure {
 
 impl Dispatch<'_> {
     pub(super) async fn send(
-        self,
+        mut self,
         mut request: Request<Upload>,
         usage: Usage,
-    ) -> Result<Response<Content>, Error> {
+    ) -> Result<Answer, Error> {
         let outage = self.route.outage(self.target == Target::Auth);
         // The place of the request among the held ones.
         let mut place = None;
         loop {
             let now = Instant::now();
-            let (upstream, without_backend) = self.select_backend(place.is_some(), now);
+            let Selection { upstream, without_backend, has_other_versions } =
+                self.select_backend(place.is_some(), now);
             let attempt = match (*self.backend, without_backend) {
                 (None, _) => Attempt::First,
                 (Some(_), WithoutBackend::Hold) => Attempt::Again,
@@ -93,11 +115,21 @@ impl Dispatch<'_> {
                 None if without_backend == WithoutBackend::ReportUnreachable => Error::Unreachable,
                 None => Error::NoBackend,
                 Some(upstream) => {
-                    *self.backend = Some(upstream.endpoint.address);
+                    let selected = upstream.endpoint.address;
+                    *self.backend = Some(selected);
+                    let copy = (has_other_versions && is_plain_read(&request))
+                        .then(|| Box::new(copy_head(&request)));
                     match self.attempt(upstream, request, usage, attempt, now).await {
-                        Ok(response) => {
+                        Ok(mut response) => {
                             outage.end();
-                            return Ok(response);
+                            if response.status() == StatusCode::NOT_FOUND
+                                && let Some(copy) = copy
+                            {
+                                let search =
+                                    self.ask_other_versions(&copy, usage, selected, attempt);
+                                response = Box::pin(search).await.unwrap_or(response);
+                            }
+                            return Ok(Answer { response, selected });
                         }
                         Err(Failure { error, retry: None }) => return Err(error),
                         Err(Failure { error, retry: Some(again) }) => {
@@ -122,18 +154,19 @@ impl Dispatch<'_> {
         }
     }
 
-    /// The backend for the next attempt, and what the route does without one.
-    fn select_backend(
-        &self,
-        is_held: bool,
-        now: Instant,
-    ) -> (Option<Arc<Upstream>>, WithoutBackend) {
+    fn select_backend(&self, is_held: bool, now: Instant) -> Selection {
         // The backends may have changed during an attempt or a login.
         let has_waited = is_held || self.backend.is_some() || self.route.needs_login();
         let router = has_waited.then(|| self.server.router.load());
         let route = match router.as_ref().map(|router| router.successor(self.route)) {
             Some(Some(successor)) => successor,
-            Some(None) => return (None, WithoutBackend::Fail),
+            Some(None) => {
+                return Selection {
+                    upstream: None,
+                    without_backend: WithoutBackend::Fail,
+                    has_other_versions: false,
+                };
+            }
             None => self.route,
         };
         let tried = *self.backend;
@@ -142,12 +175,72 @@ impl Dispatch<'_> {
                 let affinity = route.affinity.then_some(self.client);
                 let preferred = preferred.and_then(|id| route.balancer.find(id, tried, now));
                 let upstream = preferred.or_else(|| route.balancer.select(affinity, tried, now));
-                (upstream.cloned(), route.without_backend)
+                Selection {
+                    upstream: upstream.cloned(),
+                    without_backend: route.without_backend,
+                    has_other_versions: !route.versions.is_empty(),
+                }
             }
-            Target::Auth => {
-                (route.auth_balancer.select(None, tried, now).cloned(), route.without_auth_backend)
+            Target::Auth => Selection {
+                upstream: route.auth_balancer.select(None, tried, now).cloned(),
+                without_backend: route.without_auth_backend,
+                has_other_versions: false,
+            },
+        }
+    }
+
+    /// The response of another version that has what the backend `selected` lacks. No error or redirect of theirs
+    /// replaces the 404, which that backend gave in `attempt`.
+    async fn ask_other_versions(
+        &mut self,
+        request: &Request<Upload>,
+        usage: Usage,
+        selected: SocketAddr,
+        attempt: Attempt,
+    ) -> Option<Response<Content>> {
+        // The backends may have changed during the attempt.
+        let route = Arc::clone(self.server.router.load().successor(self.route)?);
+        let mut is_counted = attempt != Attempt::First;
+        let others = route.versions.iter().filter(|version| !version.contains(selected));
+        for version in others.take(OTHER_VERSIONS_MAX) {
+            if !is_counted {
+                route.counters.count_retry();
+                is_counted = true;
+            }
+            let answer = timeout(OTHER_VERSION_TIMEOUT, self.ask_version(version, request, usage));
+            if let Ok(Some((backend, response))) = answer.await
+                && (response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED)
+            {
+                *self.backend = Some(backend);
+                return Some(response);
             }
         }
+        None
+    }
+
+    /// The response of one replica of a version. As for any request, a broken connection leads to one more attempt.
+    async fn ask_version(
+        &self,
+        version: &Balancer,
+        request: &Request<Upload>,
+        usage: Usage,
+    ) -> Option<(SocketAddr, Response<Content>)> {
+        let affinity = self.route.affinity.then_some(self.client);
+        let mut tried = None;
+        for attempt in [Attempt::First, Attempt::Again] {
+            let now = Instant::now();
+            let upstream = Arc::clone(version.select(affinity, tried, now)?);
+            if upstream.is_ejected(now) {
+                return None;
+            }
+            let backend = upstream.endpoint.address;
+            match self.attempt(upstream, copy_head(request), usage, attempt, now).await {
+                Ok(response) => return Some((backend, response)),
+                Err(Failure { retry: None, .. }) => return None,
+                Err(Failure { retry: Some(_), .. }) => tried = Some(backend),
+            }
+        }
+        None
     }
 
     async fn attempt(
@@ -210,6 +303,13 @@ impl Dispatch<'_> {
             .inspect_err(|_| upstream.eject(Instant::now()))
             .map_err(Error::Connect)
     }
+}
+
+/// Whether a request only asks for a resource: it has no effect, no body, and switches to no other protocol.
+fn is_plain_read(request: &Request<Upload>) -> bool {
+    matches!(*request.method(), Method::GET | Method::HEAD)
+        && request.body().progress().is_none()
+        && !request.headers().contains_key(UPGRADE)
 }
 
 fn copy_head(request: &Request<Upload>) -> Request<Upload> {

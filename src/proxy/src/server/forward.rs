@@ -16,7 +16,7 @@ use tokio::io::copy_bidirectional;
 use super::{
     balancer::backend_id,
     connect::Usage,
-    dispatch::{Dispatch, Target},
+    dispatch::{Answer, Dispatch, Target},
     downstream::Downstream,
     error::Error,
     forward_auth,
@@ -40,7 +40,7 @@ pub(super) struct Forward<'a> {
     pub(super) host: &'a Host,
     /// The normalized path.
     pub(super) path: &'a str,
-    /// The backend that was tried last.
+    /// The backend that has answered, or was tried last.
     pub(super) backend: &'a mut Option<SocketAddr>,
 }
 
@@ -76,7 +76,8 @@ impl Forward<'_> {
             Usage::Bulk
         };
         let dispatch = self.dispatch(Target::Service { preferred });
-        let mut response = dispatch.send(Request::from_parts(head, body), usage).await?;
+        let Answer { mut response, selected } =
+            dispatch.send(Request::from_parts(head, body), usage).await?;
 
         let is_switching = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let protocol = is_switching.then(|| response.headers().get(UPGRADE).cloned());
@@ -92,10 +93,10 @@ impl Forward<'_> {
             forward_auth::copy_cookies(auth, answer, response.headers_mut());
         }
         self.route.response_headers.apply(response.headers_mut());
-        if let Some((cookie, backend)) = filters.sticky.as_ref().zip(*self.backend)
-            && preferred != Some(backend_id(backend))
+        if let Some(cookie) = &filters.sticky
+            && preferred != Some(backend_id(selected))
         {
-            sticky::set_cookie(cookie, backend, self.origin.scheme, response.headers_mut());
+            sticky::set_cookie(cookie, selected, self.origin.scheme, response.headers_mut());
         }
         Ok(response)
     }
@@ -109,7 +110,7 @@ impl Forward<'_> {
             (self.host, self.path),
         )?;
         let answer = self.dispatch(Target::Auth).send(question, Usage::SmallRequests).await;
-        let mut answer = answer.map_err(|error| Error::AuthService(Box::new(error)))?;
+        let mut answer = answer.map_err(|error| Error::AuthService(Box::new(error)))?.response;
         if answer.status().is_informational() {
             return Err(Error::AuthService(Box::new(Error::UnexpectedUpgrade)));
         }

@@ -5,8 +5,8 @@
 //!    a request themselves (`rate_limit`, `redirect`, `cors`, `auth`).
 //! 3. `forward` asks the service for `forward_auth`, and rewrites the `headers`.
 //! 4. `dispatch` lets the `balancer` select an `upstream`, and sends the request on a pooled connection or a new one
-//!    (`connect`, `backend_sockets`), or waits for one (`hold`). Both directions are streamed (`upload`, `response`,
-//!    `compress`).
+//!    (`connect`, `backend_sockets`), or waits for one (`hold`). After a 404, it asks the service's other versions. Both
+//!    directions are streamed (`upload`, `response`, `compress`).
 //! 5. `telemetry` counts and logs the request.
 
 mod error;

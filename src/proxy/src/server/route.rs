@@ -31,6 +31,8 @@ pub(super) struct Route {
     pub(super) affinity: bool,
     pub(super) balancer: Balancer,
     pub(super) auth_balancer: Balancer,
+    /// A balancer for each version of the service. It is empty while only one runs.
+    pub(super) versions: Vec<Balancer>,
     pub(super) without_backend: WithoutBackend,
     pub(super) without_auth_backend: WithoutBackend,
     pub(super) counters: Arc<Counters>,
@@ -55,6 +57,7 @@ impl Route {
     pub(super) fn new(
         mut route: config::Route,
         [balancer, auth_balancer]: [Balancer; 2],
+        versions: Vec<Balancer>,
         counters: Arc<Counters>,
         history: Arc<History>,
     ) -> Self {
@@ -85,6 +88,7 @@ impl Route {
             affinity: route.affinity,
             balancer,
             auth_balancer,
+            versions,
             without_backend: route.without_backend,
             without_auth_backend: route.without_auth_backend,
             counters,

@@ -73,15 +73,46 @@ impl Router {
             let mut weighted = Vec::with_capacity(backends.len());
             for backend in backends {
                 let endpoint = Endpoint { address: backend.address, protocol, proxy_protocol };
-                let upstream =
-                    inherit(&mut self.upstreams, &previous.upstreams, endpoint, |endpoint| {
-                        Upstream::new(*endpoint, workers)
-                    });
+                let upstream = self.upstream(endpoint, previous, workers);
                 weighted.push(WeightedBackend { upstream, weight: backend.weight });
             }
             Balancer::new(weighted, counters.requests())
         });
-        Route::new(route, balancers, counters, history)
+        let mut versions = Vec::with_capacity(route.versions.len());
+        for version in &route.versions {
+            let backends = self.link_version(&route, version, previous, workers);
+            versions.push(Balancer::new(backends, counters.requests()));
+        }
+        Route::new(route, balancers, versions, counters, history)
+    }
+
+    fn link_version(
+        &mut self,
+        route: &config::Route,
+        version: &config::Version,
+        previous: &Self,
+        workers: usize,
+    ) -> Vec<WeightedBackend> {
+        let config::Route { protocol, proxy_protocol, .. } = *route;
+        let endpoint = |address| Endpoint { address, protocol, proxy_protocol };
+        let mut backends = vec![];
+        for &address in &version.active {
+            let upstream = self.upstream(endpoint(address), previous, workers);
+            backends.push(WeightedBackend { upstream, weight: 1 });
+        }
+        for &address in &version.terminating {
+            // Its node waits until it has no connections, so none may stay in a pool.
+            let upstream = Upstream::new(endpoint(address), workers);
+            upstream.retire();
+            backends.push(WeightedBackend { upstream: Arc::new(upstream), weight: 0 });
+        }
+        backends
+    }
+
+    fn upstream(&mut self, endpoint: Endpoint, previous: &Self, workers: usize) -> Arc<Upstream> {
+        inherit(&mut self.upstreams, &previous.upstreams, endpoint, |endpoint| {
+            Upstream::new(*endpoint, workers)
+        })
     }
 
     /// Whether the connections of a peer begin with a header of the PROXY protocol.

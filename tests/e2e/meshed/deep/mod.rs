@@ -1,5 +1,6 @@
 //! The suite `deep-meshed`, together with the modules named `deep` in the files beside this folder.
 
+mod assets;
 mod disconnected_node;
 mod failures;
 mod five_nodes;

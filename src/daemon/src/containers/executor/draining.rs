@@ -2,7 +2,10 @@
 
 use std::{path::Path, time::Duration};
 
-use fizz_cluster::state::{ContainerRecord, DesiredState};
+use fizz_cluster::{
+    state::{ContainerRecord, DesiredState},
+    topology::is_last_of_its_version,
+};
 use fizz_model::{ContainerId, Millis};
 use fizz_network::{Namespace, sockets};
 use tokio::time::{Instant, sleep, timeout};
@@ -17,6 +20,10 @@ const COUNT_INTERVAL: Duration = Duration::from_millis(100);
 /// How many counts in a row must find no connection. The first packet of a client that was routed here just before the
 /// withdrawal may still be in transit.
 const IDLE_COUNTS_MIN: u32 = 3;
+
+/// The same for the last replica of a version behind the HTTP proxy: two seconds, in which a browser asks for the files
+/// that the replica's last page names.
+const LAST_REPLICA_IDLE_COUNTS_MIN: u32 = 20;
 
 impl ExecutorState {
     /// Waits until no node routes clients to a container, and then, for at most `drain`, until it has no connections.
@@ -42,7 +49,7 @@ impl ExecutorState {
         let start = Instant::now();
         let until_idle = async {
             let mut idle_counts = 0;
-            while idle_counts < IDLE_COUNTS_MIN {
+            while idle_counts < self.idle_counts_min(container) {
                 sleep(COUNT_INTERVAL).await;
                 idle_counts =
                     if self.has_connections(&namespace).await { 0 } else { idle_counts + 1 };
@@ -55,6 +62,20 @@ impl ExecutorState {
             Err(_) => {
                 info!(%container, after = %drain, "stopping the container with clients still connected")
             }
+        }
+    }
+
+    /// How many counts in a row must find no connection. It rises if the other replicas of the version stop meanwhile.
+    fn idle_counts_min(&self, container: ContainerId) -> u32 {
+        if !self.has_routes(container) {
+            return IDLE_COUNTS_MIN;
+        }
+        let view = self.node.views.borrow();
+        let record = view.state.container(container);
+        if record.is_some_and(|record| is_last_of_its_version(record, &view.state)) {
+            LAST_REPLICA_IDLE_COUNTS_MIN
+        } else {
+            IDLE_COUNTS_MIN
         }
     }
 
