@@ -271,7 +271,7 @@ pub mod client {
         /// The frames of an upgraded connection (`Upgrade: fizz-session`), for exec and attach.
         pub mod frame {
             pub use fizz_wire::frame::{
-                BYTES_MAX, ERROR, EXIT, PROTOCOL, RESIZE, STDERR, STDIN, STDIN_END, STDOUT,
+                BYTES_MAX, DETACH, ERROR, EXIT, PROTOCOL, RESIZE, STDERR, STDIN, STDIN_END, STDOUT,
             };
         }
 

@@ -27,7 +27,7 @@ repeat_e2e() {
 suite_engines() {
     local differences=(--test-threads $((2 * $(nproc))) runtime::lifecycle:: runtime::networks:: runtime::sessions::)
     if ! is_chosen deep-podman; then
-        tests "e2e on podman" repeat_e2e here podman "${differences[@]}" daemon::a_secret
+        tests "e2e on podman" repeat_e2e here podman "${differences[@]}" daemon::a_secret stacks::terminals::
     fi
     if ! is_chosen deep-containerd; then
         tests "e2e on containerd" repeat_e2e here containerd "${differences[@]}"
@@ -63,7 +63,7 @@ suite_deep_containerd() {
 # These run separately: on containerd, the other tests restart the test process, which would leave these labs behind.
 labs_on() {
     tests "labs on $1" repeat_e2e here "$1" cluster::deep::devices:: data::network_volumes:: \
-        cluster::locked_secrets::locked_secrets monitoring::history::smoke::
+        cluster::locked_secrets::locked_secrets cluster::terminals:: monitoring::history::smoke::
 }
 
 # Tests where the engines, rsync and restic of Debian 13 may differ.

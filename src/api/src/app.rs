@@ -28,7 +28,7 @@ use tokio::{
     sync::{Mutex, OwnedSemaphorePermit, Semaphore, oneshot},
     time::timeout,
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::debug;
 
 use super::{
@@ -105,6 +105,8 @@ pub(super) struct App {
     pub(super) limits: Arc<Limits>,
     /// Cancelled when the server stops.
     pub(super) shutdown: CancellationToken,
+    /// The tasks that hang up terminals. The server waits for them when it stops.
+    pub(super) hang_ups: TaskTracker,
     /// The OpenAPI document.
     pub(super) document: &'static LazyLock<String>,
     /// The role and the projects that each route requires of an access token.
@@ -141,6 +143,7 @@ impl App {
             backend: Arc::new(backend),
             limits: Arc::new(limits),
             shutdown,
+            hang_ups: TaskTracker::new(),
             document,
             rights: Arc::new(rights),
             responders: Arc::new(responders),

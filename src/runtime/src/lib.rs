@@ -24,6 +24,7 @@ mod progress;
 mod registry_client;
 mod released;
 mod signals;
+mod terminal;
 mod traffic;
 mod weak_map;
 
@@ -50,4 +51,5 @@ pub use none::NoRuntime;
 pub use options::mount_options;
 pub use registry_client::{DigestCache, LookupError, Repository, newest_image};
 pub use signals::signal_number;
+pub use terminal::{HangUpGuard, Terminal};
 pub use weak_map::WeakMap;

@@ -15,6 +15,9 @@ pub const STDIN_END: u8 = 4;
 pub const EXIT: u8 = 5;
 /// Daemon to client: the session has failed. The payload is a [`super::Problem`] as JSON. This is the last frame.
 pub const ERROR: u8 = 6;
+/// Client to daemon: end the session without hanging up the command's terminal. The payload is empty. The daemon then
+/// closes the connection. Release 0.6, which never hangs up, sends [`ERROR`] first.
+pub const DETACH: u8 = 7;
 /// The maximum size of a payload.
 pub const BYTES_MAX: usize = 64 << 10;
 /// The value of the `Upgrade` header.

@@ -20,6 +20,7 @@ mod reboot;
 mod replicas;
 mod scrapes;
 mod secret_variables;
+mod terminals;
 
 use std::{
     fs,

@@ -6,6 +6,7 @@ mod image;
 mod namespaces;
 mod published;
 mod skipped;
+mod terminal;
 
 use engine::Options;
 pub(crate) use engine::{Engine, EngineKind};
@@ -14,3 +15,4 @@ pub(crate) use fixture::{
 };
 pub(crate) use image::{HTPASSWD, busybox_archive, busybox_tar, import_dockerfile};
 pub(crate) use published::PublishedImage;
+pub(crate) use terminal::TerminalWindow;

@@ -1,8 +1,11 @@
 //! Commands in running containers, and the input and output of containers.
 
 use bytes::Bytes;
-use fizz_runtime::{AttachRequest, ExecRequest, RuntimeError, Session, SessionInput, StreamKind};
+use fizz_runtime::{
+    AttachRequest, ExecRequest, RuntimeError, Session, SessionInput, StreamKind, Terminal,
+};
 use futures_util::StreamExt;
+use tokio_util::task::TaskTracker;
 
 use crate::{
     harness::{Fixture, command_line, text},
@@ -178,6 +181,26 @@ async fn a_command_can_be_killed_with_its_child_processes() {
     fixture.sh(&id, "ps | grep '[s]leep 1234'").await;
     exec.kill.await.unwrap();
     fixture.sh(&id, "! ps | grep '[s]leep 1234'").await;
+}
+
+#[tokio::test]
+async fn a_terminal_is_hung_up_only_from_the_engines_pid_namespace() {
+    let fixture = Fixture::new();
+    let id = fixture.run(&fixture.request("web")).await;
+    let tasks = TaskTracker::new();
+    let (terminal, guard) = Terminal::new(tasks.clone());
+    let script = "echo started; until [ -e /tmp/end ]; do sleep 0.02; done";
+    let request = ExecRequest { tty: Some((80, 24)), ..exec_request(&["sh", "-c", script]) };
+    let mut exec = fixture.runtime.exec_in_terminal(&id, request, terminal).await.unwrap();
+    read_until(&mut exec.session, "started").await;
+    drop(guard);
+    tasks.close();
+    tasks.wait().await;
+    fixture.sh(&id, "touch /tmp/end").await;
+    read_output(&mut exec.session).await;
+    // Only containerd shares its namespace with this test. `stacks::terminals` has the hang-up with the other engines.
+    let expected = if fixture.is_containerd() { 129 } else { 0 };
+    assert_eq!(exec.exit_code.await.unwrap(), Some(expected));
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ mod pins;
 mod secrets;
 mod service_actions;
 mod shared_network;
+mod terminals;
 
 use std::{
     collections::BTreeMap,

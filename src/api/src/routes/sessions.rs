@@ -3,6 +3,9 @@
 //! A client keeps its side of the connection open until it has received the last frame. If it closes the connection
 //! earlier, the session ends. Input and output are forwarded concurrently, so there is no deadlock if client and
 //! process both write before they read.
+//!
+//! When the session of a command with a terminal ends, the terminal is hung up, unless the client has detached. The
+//! session holds a [`HangUpGuard`] for that, as it is simply dropped when its access token becomes invalid.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +19,8 @@ use fizz_cluster::state::ContainerRecord;
 use fizz_model::{ContainerState, RuntimeId, RuntimeState};
 use fizz_node::Request;
 use fizz_runtime::{
-    AttachRequest, ExecRequest, ExecSession, RuntimeError, Session, SessionInput, StreamKind,
+    AttachRequest, ExecRequest, ExecSession, HangUpGuard, Reply, RuntimeError, Session,
+    SessionInput, StreamKind, Terminal,
 };
 use fizz_wire::{self as wire, frame};
 use futures_util::{StreamExt, future::BoxFuture};
@@ -108,20 +112,29 @@ pub(super) async fn exec(
     let detach = exec.detach;
     let stdin = exec.stdin;
     let upgrade = if detach { None } else { Some(upgrade.require()?) };
-    let process = exec_after_pause(&app, &record, &id, exec_request(exec)).await?;
+    let (terminal, hang_up) =
+        (exec.tty && !detach).then(|| Terminal::new(app.hang_ups.clone())).unzip();
+    let process = exec_after_pause(&app, &record, &id, exec_request(exec), terminal).await?;
     let Some((upgrade, after_response)) = upgrade else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
     let process = process.explaining_failed_start(program);
-    let exit_code = async {
-        process
-            .exit_code
-            .await?
-            .ok_or_else(|| ApiError::Conflict("the runtime did not report an exit code".to_owned()))
-    };
-    let session =
-        PendingSession { streams: process.session, stdin, exit_code: Box::pin(exit_code), permit };
+    let exit_code = Box::pin(wait_for_command(process.exit_code, hang_up.clone()));
+    let session = PendingSession { streams: process.session, stdin, exit_code, hang_up, permit };
     Ok(session.start(upgrade, &after_response, app.shutdown.clone()))
+}
+
+/// Waits for the exit code of a command, which then needs no hang-up.
+async fn wait_for_command(
+    exit_code: Reply<'static, Option<i64>>,
+    hang_up: Option<HangUpGuard>,
+) -> ApiResult<i64> {
+    let missing = || ApiError::Conflict("the runtime did not report an exit code".to_owned());
+    let exit_code = exit_code.await?.ok_or_else(missing)?;
+    if let Some(hang_up) = hang_up {
+        hang_up.release();
+    }
+    Ok(exit_code)
 }
 
 /// Starts a command. Fizz pauses containers for a moment to copy their data, which must not make it fail.
@@ -130,12 +143,16 @@ async fn exec_after_pause(
     record: &ContainerRecord,
     id: &RuntimeId,
     request: ExecRequest,
+    terminal: Option<Terminal>,
 ) -> ApiResult<ExecSession> {
     let runtime = &app.backend.runtime;
     let deadline = Instant::now() + PAUSE_TIMEOUT;
     let mut was_paused = true;
     loop {
-        let result = runtime.exec(id, request.clone()).await;
+        let result = match terminal.clone() {
+            Some(terminal) => runtime.exec_in_terminal(id, request.clone(), terminal).await,
+            None => runtime.exec(id, request.clone()).await,
+        };
         let may_be_paused = matches!(result, Err(RuntimeError::Conflict(_)));
         if !may_be_paused || !was_paused {
             return Ok(result?);
@@ -196,7 +213,8 @@ pub(super) async fn attach(
     let id = record.id;
     let app_handle = app.clone();
     let exit_code = async move { wait_for_exit(&app_handle, id, events).await };
-    let session = PendingSession { streams, stdin, exit_code: Box::pin(exit_code), permit };
+    let session =
+        PendingSession { streams, stdin, exit_code: Box::pin(exit_code), hang_up: None, permit };
     Ok(session.start(upgrade, &after_response, app.shutdown.clone()))
 }
 
@@ -230,6 +248,8 @@ struct PendingSession {
     streams: Session,
     stdin: bool,
     exit_code: ExitCode,
+    /// Present for a command with a terminal. A container's main process is never hung up.
+    hang_up: Option<HangUpGuard>,
     permit: StreamPermit,
 }
 
@@ -258,7 +278,7 @@ impl PendingSession {
         let (error_sender, error_receiver) = oneshot::channel();
         let input = async {
             let why = tokio::select! {
-                why = forward_input(reader, self.streams.input, self.stdin) => why,
+                why = forward_input(reader, self.streams.input, self.stdin, self.hang_up.as_ref()) => why,
                 () = shutdown.cancelled() => Some(ApiError::DaemonStopping),
             };
             // `forward_output` sends the error to the client. If the client has disconnected, there is none.
@@ -283,12 +303,13 @@ impl PendingSession {
     }
 }
 
-/// Forwards the client's frames to the process. Returns `None` when the client disconnects, or the error that ends the
-/// session.
+/// Forwards the client's frames to the process. Returns `None` when the client disconnects or detaches, or the error
+/// that ends the session.
 async fn forward_input(
     reader: impl AsyncRead + Unpin,
     input: mpsc::Sender<SessionInput>,
     stdin: bool,
+    hang_up: Option<&HangUpGuard>,
 ) -> Option<ApiError> {
     let mut input = Some(input);
     let mut frames = FramedRead::new(reader, ClientFrames);
@@ -302,6 +323,12 @@ async fn forward_input(
             Ok(ClientFrame::StdinEnd) => {
                 input = None;
                 continue;
+            }
+            Ok(ClientFrame::Detach) => {
+                if let Some(hang_up) = hang_up {
+                    hang_up.release();
+                }
+                return None;
             }
             Err(crate::streams::frames::FrameError::Io(why)) => {
                 debug!(%why, "a session's connection failed");

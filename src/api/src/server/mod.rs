@@ -19,6 +19,7 @@ use std::{
         Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use axum::{
@@ -66,6 +67,9 @@ Content-Type: application/problem+json\r\nConnection: close\r\nContent-Length: 1
 {\"type\":\"urn:fizz:too-many-connections\",\"title\":\"busy\",\"status\":503,\
 \"detail\":\"the daemon has reached its connection limit\",\
 \"hint\":\"close connections, or try again in a moment\",\"problems\":[]}";
+
+/// How long a server that stops waits until the terminals of its sessions are hung up.
+const HANG_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The OpenAPI document. Most daemons are never asked for it, and building it takes more memory than all else in them.
 static DOCUMENT: LazyLock<String> =
@@ -140,6 +144,13 @@ pub async fn serve(
         info!(connections = connections.len(), "gave up waiting for requests in flight");
     }
     connections.shutdown().await;
+    app.hang_ups.close();
+    if timeout(HANG_UP_TIMEOUT, app.hang_ups.wait()).await.is_err() {
+        warn!(
+            terminals = app.hang_ups.len(),
+            "gave up hanging up terminals; their commands may still run"
+        );
+    }
 }
 
 /// Serves the connections of a source's loader, which has the rights of `caller` without a token.

@@ -18,6 +18,8 @@ pub(crate) enum ClientFrame {
     Resize(u16, u16),
     /// Standard input has ended.
     StdinEnd,
+    /// The client leaves, and the process is to continue.
+    Detach,
 }
 
 /// Why a frame is invalid, or could not be read.
@@ -51,9 +53,11 @@ impl Decoder for ClientFrames {
         };
         let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
         match (kind, length) {
-            (frame::STDIN, 0..=frame::BYTES_MAX) | (frame::RESIZE, 4) | (frame::STDIN_END, 0) => {}
+            (frame::STDIN, 0..=frame::BYTES_MAX)
+            | (frame::RESIZE, 4)
+            | (frame::STDIN_END | frame::DETACH, 0) => {}
             (frame::STDIN, _) => return Err(FrameError::Length(length)),
-            (frame::RESIZE | frame::STDIN_END, _) => {
+            (frame::RESIZE | frame::STDIN_END | frame::DETACH, _) => {
                 return Err(FrameError::WrongLength(kind, length));
             }
             _ => return Err(FrameError::Kind(kind)),
@@ -67,6 +71,7 @@ impl Decoder for ClientFrames {
         Ok(Some(match kind {
             frame::RESIZE => ClientFrame::Resize(payload.get_u16(), payload.get_u16()),
             frame::STDIN_END => ClientFrame::StdinEnd,
+            frame::DETACH => ClientFrame::Detach,
             _ => ClientFrame::Stdin(payload),
         }))
     }
@@ -94,6 +99,7 @@ mod tests {
             bytes.prop_map(|bytes| ClientFrame::Stdin(bytes.into())),
             (any::<u16>(), any::<u16>()).prop_map(|(x, y)| ClientFrame::Resize(x, y)),
             Just(ClientFrame::StdinEnd),
+            Just(ClientFrame::Detach),
         ];
         proptest::collection::vec(frame, 0..12)
     }
@@ -105,6 +111,7 @@ mod tests {
                 encode(frame::RESIZE, &[columns.to_be_bytes(), rows.to_be_bytes()].concat())
             }
             ClientFrame::StdinEnd => encode(frame::STDIN_END, &[]),
+            ClientFrame::Detach => encode(frame::DETACH, &[]),
         }
     }
 
@@ -151,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_client_may_not_send_the_daemons_kinds_of_frames() {
-        for kind in [frame::STDOUT, frame::STDERR, frame::EXIT, frame::ERROR, 7, 255] {
+        for kind in [frame::STDOUT, frame::STDERR, frame::EXIT, frame::ERROR, 8, 255] {
             let mut buffer = BytesMut::from(&[kind, 0, 0, 0, 0][..]);
             assert!(matches!(ClientFrames.decode(&mut buffer), Err(FrameError::Kind(_))));
         }

@@ -1,9 +1,12 @@
 //! Attaches the terminal or the pipes of a command to a process in a container, for `exec`, `run` and `attach`.
 
-use std::pin::pin;
+use std::{pin::pin, time::Duration};
 
 use fizz_client::{Frame, Session, SessionWriter};
-use tokio::io::{AsyncReadExt, Stdin};
+use tokio::{
+    io::{AsyncReadExt, Stdin},
+    time::timeout,
+};
 
 use crate::{
     error::CliError,
@@ -20,6 +23,9 @@ const STDIN_BUFFER_BYTES: usize = 16 << 10;
 /// Docker's detach keys: Ctrl-P, Ctrl-Q. The Docker engine itself detaches from the process when it receives them,
 /// without telling its client.
 const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
+
+/// How long the daemon may take to end the session after the [`DETACH_KEYS`].
+const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Which streams of this command are attached to the process.
 #[derive(Clone, Copy, Debug)]
@@ -76,15 +82,40 @@ async fn copy_streams(
                     "the daemon closed the session before the process exited; check the daemon's log".into(),
                 )),
             },
-            () = &mut input => return Ok(SessionEnd::Detached),
+            writer = &mut input => return detach(session, writer).await,
             status = shutdown.next() => return Ok(SessionEnd::Signalled(status)),
         }
     }
 }
 
+/// Asks the daemon to end the session without a hang-up, and waits until it has. If the connection were closed at once,
+/// the daemon might notice that before it reads the request.
+async fn detach(mut session: Session, mut writer: SessionWriter) -> Result<SessionEnd, CliError> {
+    let request = async {
+        writer.detach().await?;
+        loop {
+            match session.next().await {
+                Ok(Some(Frame::Stdout(_) | Frame::Stderr(_))) => {}
+                Ok(Some(Frame::Exit(status))) => return Ok(SessionEnd::Exited(status)),
+                // The daemon may close the connection within a frame, and release 0.6 answers with an error.
+                Ok(Some(Frame::Error(_)) | None) | Err(_) => return Ok(SessionEnd::Detached),
+            }
+        }
+    };
+    timeout(DETACH_TIMEOUT, request).await.unwrap_or_else(|_| {
+        Err(CliError::Failed(
+            "the daemon did not confirm the detach, so the process may get a hang-up; check it with `fizz top`".into(),
+        ))
+    })
+}
+
 /// Sends standard input and the terminal's size to the process, until the user detaches. Errors are ignored, as the
 /// process may have ended already, and its status is about to arrive.
-async fn send_input(mut writer: SessionWriter, streams: AttachedStreams, mut resizes: Resizes) {
+async fn send_input(
+    mut writer: SessionWriter,
+    streams: AttachedStreams,
+    mut resizes: Resizes,
+) -> SessionWriter {
     let mut stdin = streams.stdin.then(tokio::io::stdin);
     let mut bytes = vec![0; STDIN_BUFFER_BYTES];
     let mut last_key = 0;
@@ -101,7 +132,7 @@ async fn send_input(mut writer: SessionWriter, streams: AttachedStreams, mut res
                 Ok(length) => {
                     let bytes = bytes.get(..length).unwrap_or_default();
                     if streams.tty && is_detach_sequence(&mut last_key, bytes) {
-                        return;
+                        return writer;
                     }
                     drop(writer.send_stdin(bytes).await);
                 }

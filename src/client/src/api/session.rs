@@ -122,6 +122,12 @@ impl SessionWriter {
         self.send(frame::RESIZE, &payload).await
     }
 
+    /// Ends the session, and leaves the process running. Otherwise, a command with a terminal gets SIGHUP when its session
+    /// ends. Read the session until its end before you drop it, so that the daemon receives this request.
+    pub async fn detach(&mut self) -> Result<(), Error> {
+        self.send(frame::DETACH, &[]).await
+    }
+
     async fn send(&mut self, kind: u8, payload: &[u8]) -> Result<(), Error> {
         let result = async {
             self.0.write_all(&encode_frame(kind, payload)).await?;

@@ -147,6 +147,17 @@ describe("the console", () => {
     assert.deepEqual(await violations(page), []);
   });
 
+  it("hangs up a terminal when its page is left", async () => {
+    const isRunning = async () => (await fizz("-p", "shop", "top", "web")).includes("sleep 1234");
+    await visit(page, "/projects/shop/web");
+    await page.getByRole("link", { name: "Terminal in shop-web-2" }).click();
+    await page.locator(".xterm-rows", { hasText: "#" }).waitFor();
+    await page.keyboard.type("sleep 1234\n");
+    await waitUntil("the command runs", isRunning);
+    await page.goBack();
+    await waitUntil("the command has ended", async () => !(await isRunning()));
+  });
+
   it("promotes a canary by a click, and finds the logs of the removed containers", async () => {
     await visit(page, "/projects/shop/web");
     await up("shop", shop("two"), "-d");

@@ -58,7 +58,7 @@ use super::{
     AttachRequest, BuildRequest, ContainerStats, ContainerSummary, CreateContainer, Credentials,
     ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest, ObservedContainer, PauseContainer,
     ProcessList, Progress, Reply, Runtime, RuntimeError, RuntimeEvent, RuntimeId, RuntimeInfo,
-    Sandbox, SandboxRequest, Session, VolumeInfo, cdi::CdiDirs,
+    Sandbox, SandboxRequest, Session, Terminal, VolumeInfo, cdi::CdiDirs,
 };
 
 /// containerd on this node.
@@ -313,8 +313,20 @@ impl Runtime for Containerd {
     fn exec(&self, id: &RuntimeId, request: ExecRequest) -> Reply<'_, ExecSession> {
         let id = id.clone();
         Box::pin(super::freezer::exec(id.to_string(), async move {
-            sessions::exec(self.connection.clone(), &id, request).await
+            Ok(sessions::exec(self.connection.clone(), &id, request).await?.session)
         }))
+    }
+
+    fn exec_in_terminal(
+        &self,
+        id: &RuntimeId,
+        request: ExecRequest,
+        terminal: Terminal,
+    ) -> Reply<'_, ExecSession> {
+        let connection = self.connection.clone();
+        let container = id.clone();
+        let start = async move { sessions::exec(connection, &container, request).await };
+        Box::pin(super::freezer::exec(id.to_string(), terminal.run(id.clone(), start)))
     }
 
     fn attach(&self, id: &RuntimeId, request: AttachRequest) -> Reply<'_, Session> {

@@ -39,7 +39,7 @@ use super::{
 };
 use crate::{
     AttachRequest, ExecRequest, ExecSession, RuntimeError, RuntimeId, Session, SessionInput,
-    SessionOutput, StreamKind, kill::kill_group,
+    SessionOutput, StreamKind, kill::kill_group, terminal::StartedCommand,
 };
 
 /// The maximum number of inputs that wait for the process.
@@ -118,7 +118,7 @@ pub(super) async fn exec(
     connection: Arc<Connection>,
     id: &RuntimeId,
     request: ExecRequest,
-) -> Result<ExecSession, RuntimeError> {
+) -> Result<StartedCommand, RuntimeError> {
     let context = error_context("run a command in", "container", &*id.0);
     let process = Process {
         container_id: id.0.to_string(),
@@ -186,7 +186,8 @@ pub(super) async fn exec(
     let output = output.inspect(move |_| _ = &pipes);
     let session = session(process.clone(), output.boxed(), writer, true);
     let kill = kill(process.clone(), pid, context.clone()).boxed();
-    Ok(ExecSession { session, exit_code: exit_code(process, context).boxed(), kill })
+    let session = ExecSession { session, exit_code: exit_code(process, context).boxed(), kill };
+    Ok(StartedCommand { session, pid: ready(Ok(Some(pid.into()))).boxed() })
 }
 
 /// Handles a command that could not start. Its session has an error message and an exit code as in a shell. If it is
@@ -196,7 +197,7 @@ fn start_failed(
     error: CallError,
     is_attached: bool,
     context: &ErrorContext,
-) -> Result<ExecSession, RuntimeError> {
+) -> Result<StartedCommand, RuntimeError> {
     let message = error.to_string();
     let exit_code = if message.contains("permission denied") {
         126
@@ -215,8 +216,10 @@ fn start_failed(
 }
 
 /// The session of a command that has ended, or that is detached.
-fn finished_session(session: Session, code: Option<i64>) -> ExecSession {
-    ExecSession { session, exit_code: ready(Ok(code)).boxed(), kill: ready(Ok(())).boxed() }
+fn finished_session(session: Session, code: Option<i64>) -> StartedCommand {
+    let session =
+        ExecSession { session, exit_code: ready(Ok(code)).boxed(), kill: ready(Ok(())).boxed() };
+    StartedCommand { session, pid: ready(Ok(None)).boxed() }
 }
 
 fn empty_session() -> Session {

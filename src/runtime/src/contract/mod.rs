@@ -39,7 +39,7 @@ use fizz_model::{
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
 
-use crate::{BuildMemory, Docker};
+use crate::{BuildMemory, Docker, Terminal};
 
 /// A runtime's version and settings, and the resources of its machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -257,6 +257,18 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Runs a command in a container.
     fn exec(&self, id: &RuntimeId, request: ExecRequest) -> Reply<'_, ExecSession>;
+
+    /// Runs a command like [`Self::exec`], and hangs up its terminal when the guard of `terminal` is dropped. Only a
+    /// runtime that runs no commands keeps this default.
+    #[doc(hidden)]
+    fn exec_in_terminal(
+        &self,
+        id: &RuntimeId,
+        request: ExecRequest,
+        _terminal: Terminal,
+    ) -> Reply<'_, ExecSession> {
+        self.exec(id, request)
+    }
 
     /// Attaches to a container's main process. The output begins with what it writes from now on.
     fn attach(&self, id: &RuntimeId, request: AttachRequest) -> Reply<'_, Session>;

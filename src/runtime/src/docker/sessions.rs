@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     AttachRequest, ExecRequest, ExecSession, RuntimeError, RuntimeId, Session, SessionInput,
-    SessionOutput, StreamKind, kill::kill_group,
+    SessionOutput, StreamKind, kill::kill_group, terminal::StartedCommand,
 };
 
 /// The maximum number of inputs that wait for the process.
@@ -58,7 +58,7 @@ pub(super) async fn exec(
     engine: Arc<Engine>,
     id: &RuntimeId,
     request: ExecRequest,
-) -> Result<ExecSession, RuntimeError> {
+) -> Result<StartedCommand, RuntimeError> {
     let error_context = || error_context("run a command in", "container", &*id.0);
     let tty = request.tty.is_some();
     let is_attached = !request.detach;
@@ -94,7 +94,8 @@ pub(super) async fn exec(
         let session = Session { output: stream::empty().boxed(), input };
         let exit_code = ready(Ok(None)).boxed();
         let kill = ready(Ok(())).boxed();
-        return Ok(ExecSession { session, exit_code, kill });
+        let session = ExecSession { session, exit_code, kill };
+        return Ok(StartedCommand { session, pid: ready(Ok(None)).boxed() });
     }
     let body = serde_json::json!({
         "Detach": false,
@@ -112,7 +113,9 @@ pub(super) async fn exec(
         let _ = session.input.try_send(SessionInput::Resize(columns, rows));
     }
     let kill = kill(engine.clone(), id.clone(), exec.clone(), error_context()).boxed();
-    Ok(ExecSession { session, exit_code: exit_code(engine, exec, error_context()), kill })
+    let pid = pid(engine.clone(), exec.clone(), error_context()).boxed();
+    let exit_code = exit_code(engine, exec, error_context());
+    Ok(StartedCommand { session: ExecSession { session, exit_code, kill }, pid })
 }
 
 pub(super) async fn attach(
@@ -254,8 +257,7 @@ async fn kill(
     exec: Arc<str>,
     error_context: ErrorContext,
 ) -> Result<(), RuntimeError> {
-    let pid = engine.with_timeout(QUERY_TIMEOUT, running_pid(&engine, &exec)).await;
-    let Some(pid) = pid.map_err(|error| engine.error(error, error_context.clone()))? else {
+    let Some(pid) = pid(engine.clone(), exec, error_context.clone()).await? else {
         return Ok(());
     };
     let result = kill_group(&container.0, pid);
@@ -264,7 +266,17 @@ async fn kill(
     })
 }
 
-/// A command's process id, or `None` if it has ended. The engine opens the session before it starts the process.
+/// A command's process id, or `None` if it has ended.
+async fn pid(
+    engine: Arc<Engine>,
+    exec: Arc<str>,
+    error_context: ErrorContext,
+) -> Result<Option<i64>, RuntimeError> {
+    let pid = engine.with_timeout(QUERY_TIMEOUT, running_pid(&engine, &exec)).await;
+    pid.map_err(|error| engine.error(error, error_context))
+}
+
+/// Waits until a command runs or has ended. The engine opens the session before it starts the process.
 async fn running_pid(engine: &Engine, exec: &str) -> Result<Option<i64>, bollard::errors::Error> {
     let mut interval = POLL_INTERVAL_MIN;
     loop {
