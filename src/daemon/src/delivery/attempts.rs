@@ -14,7 +14,7 @@ use fizz_node::{
     NodeView, Request,
     sources::{AutomaticRollout, Provenance, Rollback, Source, SourceRequest, next_failure},
 };
-use fizz_wire::{Deploy, ProblemKind, SourceLogLine};
+use fizz_wire::{Deploy, PlannedAction, ProblemKind, SourceLog, SourceLogLine};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -351,13 +351,22 @@ impl<'a> Attempt<'a> {
         Ok(SourceStage::Done)
     }
 
-    /// This precedes the deployment, as the attempt may be cancelled as soon as its version exists.
-    async fn store_log(&self, time_ms: u64) {
+    async fn store_log(&self, time_ms: u64, log: SourceLog) {
         let view = self.delivery.node.view();
-        let stored = self.delivery.stored_logs.add(view, self.project, time_ms, self.log.read(0));
+        let stored = self.delivery.stored_logs.add(view, self.project, time_ms, log);
         if let Err(error) = stored.await {
             warn!(project = %self.project, %error, "can't store the output of a deployment");
             self.log.add(&format!("warning: can't store this output: {error}"));
+        }
+    }
+
+    /// Lets the running version keep the output that led to it, after it has got the source of this attempt.
+    async fn keep_log(&self, time_ms: u64) {
+        let Some(running) = &self.running else { return };
+        let stored = self.delivery.stored_logs.read(self.project, running.time_ms, 0).await;
+        // If another node has that output, the version shows the one of this attempt.
+        if let Ok(Some(log)) = stored {
+            self.store_log(time_ms, log).await;
         }
     }
 
@@ -371,7 +380,8 @@ impl<'a> Attempt<'a> {
             subject.clone(),
             &mut request.model,
         );
-        self.store_log(provenance.time_ms).await;
+        // This precedes the deployment, as the attempt may be cancelled as soon as its version exists.
+        self.store_log(provenance.time_ms, self.log.read(0)).await;
         let deployed = self
             .delivery
             .deployer
@@ -384,8 +394,20 @@ impl<'a> Attempt<'a> {
                 Failure::Permanent(problem_text(&problem))
             }
         })?;
-        info!(%project, subject, version = deployed.version, "deployed a source");
-        self.log.add(&format!("Deployed as version {}.", deployed.version));
+        let version = deployed.version;
+        if version == deployed.plan.version {
+            // A forced attempt also starts and scales the services.
+            let is_idle = deployed.plan.services.iter().all(|it| it.action == PlannedAction::Keep);
+            self.log.add(&if is_idle {
+                format!("{UNCHANGED} It stays at version {version}.")
+            } else {
+                format!("Deployed version {version} again.")
+            });
+            self.keep_log(provenance.time_ms).await;
+        } else {
+            info!(%project, subject, version, "deployed a source");
+            self.log.add(&format!("Deployed as version {version}."));
+        }
         self.status.deployed = Some(provenance.stamp());
         Ok(())
     }

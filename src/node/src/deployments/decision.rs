@@ -3,12 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_cluster::state::{
-    Change, DeploymentRecord, DesiredState, RevisionKey, RevisionRecord, Rollout, ServiceRecord,
-    Template,
+    Change, DeploymentRecord, DesiredState, Rollout, ServiceRecord, Template,
 };
-use fizz_compose::diff;
 use fizz_model::{
-    ContentHash, Millis, ProjectName, ServiceKey, ServiceName,
+    Millis, ProjectName, ServiceKey, ServiceName,
     spec::{ExtendedProject, ProjectSpec, ServiceSpec},
 };
 use fizz_reconcile as reconcile;
@@ -16,8 +14,8 @@ use serde_json::Value;
 
 use super::{
     commands::{Pace, restart_services},
+    history::{record_revision, renew_revision},
     init::{init_container_of, is_init_container_of},
-    live_settings::has_other_settings,
 };
 use crate::{
     Now, PlannedAction, PlannedService,
@@ -46,6 +44,7 @@ pub(crate) struct NewDeployment<'a> {
     pub(crate) parsed: Option<ParsedProject>,
     pub(crate) working_dir: &'a str,
     pub(crate) files: &'a [String],
+    /// The number of the current version if the deployment is no new one.
     pub(crate) version: u64,
     /// The version that is restored, if this is a rollback.
     pub(super) rollback_to: Option<u64>,
@@ -56,9 +55,6 @@ pub(crate) struct NewDeployment<'a> {
     /// The writes of the request's secrets.
     pub(crate) secrets: Vec<Change>,
 }
-
-/// The number of versions of a deployment that are kept.
-pub(super) const REVISIONS_KEPT_MAX: usize = 10;
 
 /// The previous template and the rollout of a service that changes from its current record to `template`.
 pub(super) fn next_rollout(
@@ -115,6 +111,8 @@ pub(crate) fn apply(
     removed: &[ServiceKey],
     now: Now,
 ) {
+    let is_new_version =
+        store.state.deployments().get(name).is_none_or(|it| it.version != deployment.version);
     abandon_stuck_reverts(store, name, now);
     prepare_undo(store, name, &deployment, &decisions, removed, now);
     let mut model = definition::without_services(deployment.model);
@@ -182,7 +180,12 @@ pub(crate) fn apply(
     };
     let pace = pace_of_dependents(deployment.spec, &replaced);
     restart_services(store, (name, dependents), deployment.grace, pace, now);
-    record_revision(store, name, deployment.rollback_to, now);
+    if is_new_version {
+        record_revision(store, name, deployment.rollback_to, now);
+    } else {
+        renew_revision(store, name, now);
+    }
+    drop_unused_secrets(store, now);
 }
 
 /// How the dependents of replaced services restart. The update of a group may wait for long, so they keep running until
@@ -227,64 +230,4 @@ pub(crate) fn changed_services(
         store.state.services().get(&key).is_none_or(|it| !it.template.is_same(&record.template))
     });
     changed.map(|decision| decision.plan.service.clone()).collect()
-}
-
-/// Adds the current version of a deployment to its history, and deletes the oldest versions.
-pub(super) fn record_revision(
-    store: &mut Store,
-    name: &ProjectName,
-    returns_to: Option<u64>,
-    now: Now,
-) {
-    let Some(deployment) = store.state.deployments().get(name) else { return };
-    let services = store.state.services_of(name);
-    let services = services.filter(|(_, service)| {
-        !matches!(service.desired_state, DesiredState::DeleteService { .. })
-    });
-    let record = RevisionRecord {
-        created: now.wall,
-        created_by: store.me,
-        returns_to,
-        model: deployment.model.clone(),
-        services: services
-            .map(|(key, service)| (key.service.clone(), service.template.clone()))
-            .collect(),
-    };
-    let version = deployment.version;
-    let content = content_hash(&record);
-    let key = RevisionKey { project: name.clone(), version, content };
-    // If the content has not changed, the new entry replaces the last one.
-    let last = store.state.revisions_of(name).last();
-    let same_content =
-        last.filter(|(other, last)| **other != key && is_same_content(last, &record));
-    let same_content = same_content.map(|(key, _)| key.clone());
-    store.write(Change::Revision(key, Some(Arc::new(record))), now);
-    if let Some(same_content) = same_content {
-        store.write(Change::Revision(same_content, None), now);
-    }
-    // The current version is always kept, even if the other side of a former partition has reached higher versions.
-    let others = store.state.revisions_of(name).map(|(key, _)| key);
-    let others: Vec<RevisionKey> =
-        others.filter(|revision| revision.version != version).cloned().collect();
-    let excess = (others.len() + 1).saturating_sub(REVISIONS_KEPT_MAX);
-    for key in others.into_iter().take(excess) {
-        store.write(Change::Revision(key, None), now);
-    }
-    drop_unused_secrets(store, now);
-}
-
-fn is_same_content(first: &RevisionRecord, second: &RevisionRecord) -> bool {
-    let mut templates = first.services.values().zip(second.services.values());
-    first.model == second.model
-        && first.services.keys().eq(second.services.keys())
-        && templates.all(|(one, other)| one.is_same(other) && !has_other_settings(one, other))
-}
-
-/// A hash of a version's content, which is the same on every node.
-fn content_hash(record: &RevisionRecord) -> ContentHash {
-    let services = record.services.iter();
-    let texts =
-        services.map(|(name, template)| format!("{name} {} {:?}", template.hash, template.image));
-    let texts: Vec<String> = texts.chain([record.model.to_string()]).collect();
-    ContentHash(diff::template_hash(&Value::Null, texts.iter().map(|text| text.as_bytes())).0)
 }

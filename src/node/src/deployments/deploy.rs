@@ -28,6 +28,7 @@ use super::{
     live_settings::health_check_nonce,
     lookup::{dependents_by_job, refuse_during_removal},
     mesh::can_use_mesh,
+    novelty::{Novelty, keep_services},
     placement_checks::check_placement,
     planned_members::{choose_nodes_for_members, group_warnings, scaling_warnings},
     planned_services::{planned_service, planned_services},
@@ -66,6 +67,7 @@ use crate::{
         definition, parsed_compose::Definition, parsed_project::ParsedProject, renames::set_renames,
     },
     secrets::mounts::{has_external_secret, secret_changes, secret_errors},
+    sources::Provenance,
     store::Store,
 };
 
@@ -122,9 +124,18 @@ pub(crate) fn deploy(
     let next = NextVersion { store, project, inactive, decisions: &decisions, removed: &removed };
     let mut model = parsed_compose.model_without_services.clone();
     let (data, empty_starts) = plan_data(&next, &selected, &orphans, request, &mut model);
+    Provenance::keep_newer(&mut model, current.as_ref().map(|it| &*it.model));
+    let novelty = if current.is_some_and(|it| it.overlay == uses_mesh) {
+        Novelty::of(&store.state, &name, &mut model, &decisions, &removed)
+    } else {
+        Novelty::NewVersion
+    };
+    if novelty == Novelty::SameVersionFromSource {
+        keep_services(store, &name, &mut decisions);
+    }
     let mut planned = DeploymentPlan {
         version_before: version,
-        version: version + 1,
+        version: novelty.version_after(version),
         services: planned_services(store, &decisions, &removed),
         networks,
         volumes,
@@ -139,7 +150,9 @@ pub(crate) fn deploy(
     if !changed_services(store, &name, &decisions).is_empty() {
         planned.data.extend(planned_snapshots(store, project));
     }
-    choose_nodes(store, &parsed, &mut decisions, &mut planned, request, now);
+    if novelty != Novelty::SameVersionFromSource {
+        choose_nodes(store, &parsed, &mut decisions, &mut planned, request, now);
+    }
     if request.dry_run {
         check_placement(store, &parsed, &decisions, &mut planned, now);
     } else {
@@ -149,7 +162,7 @@ pub(crate) fn deploy(
             parsed: applies_all.then_some(parsed),
             working_dir: &request.working_dir,
             files: &compose_files(store, project, request, &planned.orphans),
-            version: version + 1,
+            version: planned.version,
             rollback_to: None,
             uses_mesh,
             grace: request.grace,

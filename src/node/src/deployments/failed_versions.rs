@@ -49,8 +49,9 @@ pub(super) fn rolled_back(
         .rposition(|(_, revision)| revision.services.get(&key.service).is_some_and(is_same))?;
     let has_failed = failed_template(state, key).is_some_and(|failed| is_same(&failed));
     let failure = if has_failed { current.rollout.last_failure.as_ref() } else { None };
-    let is_undone = revisions.get(last + 1).is_some_and(|(_, next)| next.returns_to.is_some());
     let version = revisions.get(last)?.0.version;
+    let next = revisions.get(last + 1).filter(|(key, _)| key.version <= version + 1);
+    let is_undone = next.is_some_and(|(_, next)| next.returns_to.is_some());
     (has_failed || is_undone)
         .then(|| RolledBack { version, failure: failure.map(|(_, reason)| reason.clone()) })
 }

@@ -28,6 +28,7 @@ use super::{
     live_settings::has_other_settings,
     lookup::{refuse_during_removal, service_keys},
     mesh::hash_for_rollback,
+    novelty::Novelty,
     planned_members::departure_warnings,
     planned_services::{planned_service, planned_services},
     ports::conflicts,
@@ -180,6 +181,9 @@ pub(crate) fn roll_back(
         let snapshots = snapshots_of_version(&store.state, (&target, &record))?;
         reverts = plan_data(store, &target, &snapshots, (&decisions, &removed), &mut plan, now)?;
         abandon_later_versions(&mut decisions);
+    } else {
+        let novelty = Novelty::of(&store.state, name, &mut model, &decisions, &removed);
+        plan.version = novelty.version_after(deployment.version);
     }
     // They come first, so that no node starts the earlier version with the current data.
     for revert in reverts {
@@ -191,7 +195,7 @@ pub(crate) fn roll_back(
         parsed: None,
         working_dir: &deployment.working_dir,
         files: &deployment.files,
-        version: deployment.version + 1,
+        version: plan.version,
         rollback_to: Some(target.version),
         uses_mesh: deployment.overlay,
         grace: None,

@@ -1,21 +1,15 @@
 //! Rollouts that no user watches. If one service of such a version fails, the whole project is rolled back, whatever its
 //! `failure_action`.
 
-use std::sync::Arc;
-
 use fizz_cluster::state::{
-    Change, ClusterState, FailedRolloutRecord, RolloutFailure, ServiceRecord, Stage, Template,
+    ClusterState, FailedRolloutRecord, RolloutFailure, ServiceRecord, Stage, Template,
 };
 use fizz_model::{ContainerState, ProjectName, ServiceKey, spec::FailureAction};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{failures::REASON_CHARS_MAX, provenance::read_key};
-use crate::{
-    BaseView, Now, Refusal, RollbackRequest,
-    deployments::rollout::{RollbackData, roll_back},
-    store::Store,
-};
+use super::provenance::{copy_key, read_key};
+use crate::BaseView;
 
 const KEY: &str = "x-automatic-rollout";
 
@@ -25,9 +19,9 @@ const RESTARTS_MAX: u32 = 5;
 /// A key of the model, which marks a version as automatic. Later versions may inherit the key, but not its number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutomaticRollout {
-    version: u64,
+    pub(super) version: u64,
     /// The last version that has not failed.
-    fallback: Option<u64>,
+    pub(crate) fallback: Option<u64>,
     /// What it deploys, in words.
     pub subject: String,
     /// The failed version that it follows, and the reason. The record of that failure ends with this version.
@@ -41,7 +35,7 @@ impl AutomaticRollout {
         read_key::<Self>(model, KEY).filter(|it| it.version == version)
     }
 
-    fn current(state: &ClusterState, project: &ProjectName) -> Option<Self> {
+    pub(super) fn current(state: &ClusterState, project: &ProjectName) -> Option<Self> {
         let deployment = state.deployments().get(project).filter(|it| it.removal.is_none())?;
         Self::of(&deployment.model, deployment.version)
     }
@@ -56,6 +50,11 @@ impl AutomaticRollout {
         let fallback = unproven.map_or(version, |it| it.fallback);
         let version = version.unwrap_or(0) + 1;
         model[KEY] = json!(Self { version, fallback, subject, earlier_failure });
+    }
+
+    /// Gives a model the mark of another one, or none if that has none.
+    pub(crate) fn copy(from: &Value, to: &mut Value) {
+        copy_key(from, to, KEY);
     }
 
     /// The services that it changes, each with its record and the template of this version.
@@ -84,13 +83,11 @@ impl BaseView {
     #[doc(hidden)]
     #[must_use]
     pub fn failed_rollout(&self, project: &ProjectName) -> Option<&FailedRolloutRecord> {
-        let failure = self.state.failed_rollouts().get(project)?;
-        let version = self.state.deployments().get(project)?.version;
+        let failure = standing_failure(&self.state, project)?;
         let has_recovered = AutomaticRollout::current(&self.state, project)
             .is_some_and(|it| it.subject == failure.subject)
             && !self.is_rolling_out_automatically(project);
-        (version == failure.version + u64::from(failure.returned_to.is_some()) && !has_recovered)
-            .then_some(failure)
+        (!has_recovered).then_some(failure)
     }
 
     /// Whether the current version of a project is automatic, and some of its services are still being updated.
@@ -155,46 +152,17 @@ impl BaseView {
     }
 }
 
+/// The failure of a project's automatic rollout, if no version but its rollback has followed.
+pub(crate) fn standing_failure<'a>(
+    state: &'a ClusterState,
+    project: &ProjectName,
+) -> Option<&'a FailedRolloutRecord> {
+    let failure = state.failed_rollouts().get(project)?;
+    let version = state.deployments().get(project)?.version;
+    (version == failure.version + u64::from(failure.returned_to.is_some())).then_some(failure)
+}
+
 /// Whether a service's rollout is in progress, or has failed.
 fn is_open(service: &ServiceRecord) -> bool {
     service.rollout.stage != Stage::Done || service.rollout.last_failure.is_some()
-}
-
-/// Rolls a failed version back. Returns the record of its failure.
-pub(super) fn fail_rollout(
-    store: &mut Store,
-    project: &ProjectName,
-    version: u64,
-    reason: &str,
-    now: Now,
-) -> Result<Change, Refusal> {
-    let rollout =
-        AutomaticRollout::current(&store.state, project).filter(|it| it.version == version);
-    let rollout = rollout.ok_or_else(|| {
-        Refusal::Conflict(format!("`{project}` is no longer at version {version}"))
-    })?;
-    let mut reason: String = reason.chars().take(REASON_CHARS_MAX).collect();
-    let request = RollbackRequest {
-        project: project.clone(),
-        service: None,
-        version: rollout.fallback,
-        content: None,
-        if_version: Some(version),
-        dry_run: false,
-    };
-    let mut returned_to = None;
-    if rollout.fallback.is_some() {
-        match roll_back(store, &request, RollbackData::Keep, now) {
-            Ok(_) => returned_to = rollout.fallback,
-            Err(refusal) => reason = format!("{reason}; it can't be rolled back: {refusal}"),
-        }
-    }
-    let record = FailedRolloutRecord {
-        time: now.wall,
-        version,
-        subject: rollout.subject,
-        reason,
-        returned_to,
-    };
-    Ok(Change::FailedRollout(project.clone(), Some(Arc::new(record))))
 }

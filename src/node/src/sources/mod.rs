@@ -3,6 +3,7 @@
 
 mod attempts;
 mod automatic_rollouts;
+mod failed_rollouts;
 mod failures;
 mod image_updates;
 mod provenance;
@@ -16,6 +17,7 @@ mod webhooks;
 
 pub use attempts::{Source, SourceState};
 pub use automatic_rollouts::AutomaticRollout;
+pub(crate) use automatic_rollouts::standing_failure;
 pub use failures::next_failure;
 pub use image_updates::{
     FollowedImage, Hold, ImageUpdate, keep_updated_images, permanent_failure, record_image,

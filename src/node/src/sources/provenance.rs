@@ -78,6 +78,22 @@ impl Provenance {
         }
     }
 
+    /// Gives a model the source of another one, or none if that has none.
+    pub(crate) fn copy(from: &Value, to: &mut Value) {
+        copy_key(from, to, KEY);
+    }
+
+    /// Updates it in a model that was copied from the running version, as for a newer image. That version may have got a
+    /// newer source since, without another number.
+    pub(crate) fn keep_newer(model: &mut Value, running_model: Option<&str>) {
+        if let Some(given) = model.get(KEY).and_then(|it| it["time_ms"].as_u64())
+            && let Some(running) = running_model.and_then(|it| read_key::<Value>(it, KEY))
+            && running["time_ms"].as_u64() > Some(given)
+        {
+            model[KEY] = running;
+        }
+    }
+
     /// Its time and its fingerprint, as the status of a source keeps them.
     #[must_use]
     pub fn stamp(&self) -> (WallTime, ContentHash) {
@@ -125,6 +141,15 @@ impl Provenance {
 
 pub(super) fn parse_fingerprint(text: &str) -> ContentHash {
     ContentHash(u128::from_str_radix(text, 16).unwrap_or_default())
+}
+
+/// Sets a top-level key of a model as another model has it.
+pub(super) fn copy_key(from: &Value, to: &mut Value, key: &str) {
+    let Some(to) = to.as_object_mut() else { return };
+    match from.get(key) {
+        Some(value) => to.insert(key.to_owned(), value.clone()),
+        None => to.shift_remove(key),
+    };
 }
 
 /// Decodes a top-level key of a stored model. Most models do not have it, and need not be parsed.

@@ -11,9 +11,7 @@ use fizz_model::{
     git::{GitUrl, STORED_FILES_MAX, is_file_name},
 };
 
-use super::{
-    Provenance, SourceRequest, automatic_rollouts::fail_rollout, revisions::next_revision,
-};
+use super::{Provenance, SourceRequest, failed_rollouts::fail_rollout, revisions::next_revision};
 use crate::{
     Now, Refusal, Response,
     secrets::wrapping::{require_secrets_lock_key, wrap_secret},

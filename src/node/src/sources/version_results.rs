@@ -37,7 +37,7 @@ impl BaseView {
             .any(|(_, service)| service.wants_containers() && service.rollout.stage != Stage::Done);
         let mut results = vec![];
         for (key, _) in &revisions {
-            let next = revisions.iter().find(|(other, _)| other.version > key.version);
+            let next = revisions.iter().find(|(other, _)| other.version == key.version + 1);
             let is_current = current == Some(*key);
             results.push(match ended.get(&key.version) {
                 Some(result) => result.clone(),

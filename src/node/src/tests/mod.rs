@@ -11,6 +11,7 @@ mod deployments;
 mod extensions;
 mod failed_hooks;
 mod federation;
+mod history;
 mod identity;
 mod init;
 mod jobs;

@@ -112,18 +112,6 @@ fn a_rollback_of_a_deployment_reverts_added_and_removed_services() {
 }
 
 #[test]
-fn an_unchanged_deployment_keeps_the_previous_version() {
-    let mut harness = Harness::new();
-    harness.up(json!({"web": {"image": "web:1"}}));
-    harness.up(json!({"web": {"image": "web:2"}}));
-    for _ in 0..12 {
-        harness.up_again();
-    }
-    harness.roll_back(None, None).unwrap();
-    assert_eq!(harness.images("web"), ["web:1"]);
-}
-
-#[test]
 fn a_paused_canary_resumes_as_a_canary() {
     let mut harness = Harness::new();
     let web = |version: u32| {

@@ -20,7 +20,7 @@ fn shop() -> ProjectName {
 }
 
 /// Has the project follow a repository, or else a pasted file.
-fn follow(harness: &mut Harness, url: Option<&str>) -> Result<Response, Refusal> {
+pub(super) fn follow(harness: &mut Harness, url: Option<&str>) -> Result<Response, Refusal> {
     let source = SourceRecord {
         git: url.map(|url| (url.parse().unwrap(), GitRef::DefaultBranch)),
         files: vec![],

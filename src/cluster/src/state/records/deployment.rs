@@ -59,7 +59,7 @@ impl RevisionKey {
     }
 }
 
-/// A past version of a deployment. It is never changed.
+/// A past version of a deployment. Only the source in its model can change, and only while it is the current version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevisionRecord {
     /// When it was applied.

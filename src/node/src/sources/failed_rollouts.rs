@@ -1,0 +1,52 @@
+//! Ends an automatic rollout that has failed.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{Change, FailedRolloutRecord};
+use fizz_model::ProjectName;
+
+use super::{AutomaticRollout, failures::REASON_CHARS_MAX};
+use crate::{
+    Now, Refusal, RollbackRequest,
+    deployments::rollout::{RollbackData, roll_back},
+    store::Store,
+};
+
+/// Rolls a failed version back. Returns the record of its failure.
+pub(super) fn fail_rollout(
+    store: &mut Store,
+    project: &ProjectName,
+    version: u64,
+    reason: &str,
+    now: Now,
+) -> Result<Change, Refusal> {
+    let rollout =
+        AutomaticRollout::current(&store.state, project).filter(|it| it.version == version);
+    let rollout = rollout.ok_or_else(|| {
+        Refusal::Conflict(format!("`{project}` is no longer at version {version}"))
+    })?;
+    let mut reason: String = reason.chars().take(REASON_CHARS_MAX).collect();
+    let request = RollbackRequest {
+        project: project.clone(),
+        service: None,
+        version: rollout.fallback,
+        content: None,
+        if_version: Some(version),
+        dry_run: false,
+    };
+    let mut returned_to = None;
+    if rollout.fallback.is_some() {
+        match roll_back(store, &request, RollbackData::Keep, now) {
+            Ok(_) => returned_to = rollout.fallback,
+            Err(refusal) => reason = format!("{reason}; it can't be rolled back: {refusal}"),
+        }
+    }
+    let record = FailedRolloutRecord {
+        time: now.wall,
+        version,
+        subject: rollout.subject,
+        reason,
+        returned_to,
+    };
+    Ok(Change::FailedRollout(project.clone(), Some(Arc::new(record))))
+}
