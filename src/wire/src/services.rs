@@ -99,7 +99,7 @@ pub struct Service {
     pub replicas: u32,
     /// The number of running replicas.
     pub running: u32,
-    /// The number of replicas that are healthy, or that run without a health check.
+    /// The number of replicas that are healthy, or that run without a health check. Those that are terminating do not count.
     pub healthy: u32,
     /// Whether it has converged to its desired state.
     pub ready: bool,

@@ -163,3 +163,43 @@ mod smoke {
         stack.down();
     }
 }
+
+#[test]
+fn a_worker_that_finishes_its_job_is_awaited_and_is_not_healthy() {
+    let file = r#"
+services:
+  worker:
+    image: busybox
+    command: [sh, -c, 'trap "until test -e /done; do sleep 0.1; done; exit" TERM; touch /ready; while :; do sleep 0.1; done']
+    stop_grace_period: 10m
+"#;
+    const WAIT: &str = "waiting for the old container, which has not ended yet";
+    let stack = Stack::new("longjob", file);
+    let healthy = || {
+        let path = "/v1/deployments/longjob";
+        let project = crate::daemon::machine::request(&machine().socket(), "GET", path, None);
+        project.unwrap()["services"][0]["healthy"].clone()
+    };
+    stack.up();
+    stack.exec("worker-1", "until test -e /ready; do sleep 0.1; done");
+    assert_eq!(healthy(), 1);
+
+    stack.edit("compose.yaml", "touch /ready", "touch /done");
+    let mut up = stack.command(&machine().socket(), &["up", "--wait"]);
+    let mut up = up.stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    stack.wait_until("the status names the wait", |stack| {
+        let status = stack.fizz(&["status"]).stdout;
+        status.lines().any(|line| line.contains("longjob-worker-1") && line.contains(WAIT))
+    });
+    let containers = stack.fizz(&["ps"]).stdout;
+    assert!(containers.contains(WAIT), "{containers}");
+    assert_eq!(healthy(), 0);
+
+    // The container may end before `exec` does.
+    let name = "longjob-worker-1";
+    drop(engine().command("docker").args(["exec", name, "touch", "/done"]).output());
+    assert!(up.wait().unwrap().success());
+    assert_eq!(healthy(), 1);
+    stack.exec("worker-1", "until test -e /done; do sleep 0.1; done");
+    stack.down();
+}

@@ -4,4 +4,5 @@ mod destinations;
 mod monitors;
 mod outages;
 mod outside_stops;
+mod replacements;
 mod turns;

@@ -84,7 +84,7 @@ impl ServiceMetrics {
         registry.register("service_stuck", help, self.stuck.clone());
         let help = "Desired replicas of a service; absent for jobs and cron services";
         registry.register("service_replicas_wanted", help, self.wanted.clone());
-        let help = "Replicas of a service that are running and pass their health check";
+        let help = "Replicas of a service that are running, pass their health check and are not terminating";
         registry.register("service_replicas_healthy", help, self.healthy.clone());
         let help = "Healthy replicas of a service that run its newest version";
         registry.register("service_replicas_updated", help, self.updated.clone());
@@ -210,7 +210,7 @@ impl ServiceMetrics {
             }
             let counts = all.entry(key).or_default();
             counts.nodes.insert(container.node);
-            if container.is_healthy() {
+            if container.is_serving() {
                 let service = view.state.services().get(key);
                 // The template is what the service's new containers are created from.
                 let is_updated =

@@ -89,7 +89,7 @@ pub(crate) fn service(
         mode: mode(spec),
         replicas: record.replicas,
         running: to_u32(containers.iter().filter(|container| container.state.is_up()).count()),
-        healthy: to_u32(containers.iter().filter(|container| container.is_healthy()).count()),
+        healthy: to_u32(containers.iter().filter(|container| container.is_serving()).count()),
         ready: is_ready,
         stuck: view.stuck.get(key).map(ToString::to_string),
         cron,

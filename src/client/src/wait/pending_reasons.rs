@@ -169,7 +169,7 @@ fn container_reason(service: &Service, container: &Container) -> Option<String> 
     if is_running(container) && container.outdated {
         return Some("to be replaced".into());
     }
-    let is_unchecked = *state == ContainerState::Running && service.healthy < service.running;
+    let is_unchecked = *state == ContainerState::Running && container.checked;
     is_unchecked.then(|| "its health check has not passed yet".into())
 }
 
@@ -202,7 +202,7 @@ mod tests {
             "shop-web-1 (stopping)"
         );
         let unchecked = "shop-web-1 (its health check has not passed yet)";
-        assert_eq!(reasons_of(run(), "running", json!({})), unchecked);
+        assert_eq!(reasons_of(run(), "running", json!({"checked": true})), unchecked);
         let failed = reasons_of(run(), "failed", json!({"reason": "no luck"}));
         assert_eq!(failed, "shop-web-1 (failed: no luck)");
         let lost =

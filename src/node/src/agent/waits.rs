@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
-use fizz_model::{NodeId, ServiceKey, Slot};
+use fizz_model::{ContainerId, NodeId, ServiceKey, Slot};
 use fizz_reconcile::{Assignment, runs_or_will_run};
 
 use super::hold::{Forbidden, Hold, is_being_replaced};
@@ -14,6 +14,9 @@ use crate::{
     deployments::replica_requests::is_stopped_replica,
     store::{Store, change_events::ServiceWaits},
 };
+
+/// What a replacement waits for while its predecessor is terminating.
+const PREDECESSOR: &str = "the old container, which has not ended yet";
 
 /// The node and the replica to which a hold is limited, if any.
 type HoldLimits = (Option<NodeId>, Option<Slot>);
@@ -32,6 +35,9 @@ pub(super) fn waits_of(store: &Store, key: &ServiceKey, holds: &[Hold]) -> Servi
     if let Some(replica) = unplaced.find(|it| it.is_temporary && is_wanted(it.slot)) {
         let text = format!("{name}-{} can't be placed yet: {}", replica.slot, replica.reason);
         waits.missing_replica = Some(text.into());
+    }
+    for id in waiting_replacements(store, key) {
+        waits.containers.insert(id, PREDECESSOR.into());
     }
     let holds: Vec<&Hold> = holds.iter().filter(|hold| hold.service == *name).collect();
     if holds.is_empty() {
@@ -58,6 +64,21 @@ pub(super) fn waits_of(store: &Store, key: &ServiceKey, holds: &[Hold]) -> Servi
         }
     }
     waits
+}
+
+/// The containers that start once their predecessors have ended.
+fn waiting_replacements(store: &Store, key: &ServiceKey) -> Vec<ContainerId> {
+    let containers = || store.containers.of_service(key);
+    let mut terminating: BTreeMap<Slot, Vec<&ContainerRecord>> = BTreeMap::new();
+    for old in containers().filter(|it| it.is_terminating() && store.is_alive(it.node)) {
+        terminating.entry(old.slot).or_default().push(old.as_ref());
+    }
+    let is_global = store.projects.spec_of(key).is_some_and(|it| it.deploy.mode.is_global());
+    let waiting = containers().filter(|new| {
+        let mut of_slot = terminating.get(&new.slot).into_iter().flatten();
+        of_slot.any(|old| new.awaits_end_of(old, is_global))
+    });
+    waiting.map(|it| it.id).collect()
 }
 
 /// Lists each assignment under all the limits with which [`Hold::covers_replica`] accepts it, in the given order.

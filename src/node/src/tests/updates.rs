@@ -131,3 +131,33 @@ fn a_replica_that_cannot_get_the_old_version_does_not_become_another_canary() {
     assert_eq!(harness.images("web"), ["web", "web", "web:2"]);
     assert_eq!(harness.running(), ["shop-web-1", "shop-web-2"]);
 }
+
+#[test]
+fn a_replacement_says_that_it_waits_for_its_predecessor_only_while_it_does() {
+    for (order, expected) in [
+        ("stop-first", vec!["stopping", "waiting for the old container, which has not ended yet"]),
+        ("start-first", vec!["stopping"]),
+    ] {
+        let worker = |image: &str| {
+            let deploy = json!({"update_config": {"order": order}});
+            json!({"worker": {"image": image, "stop_grace_period": "10m", "deploy": deploy}})
+        };
+        let activities = |harness: &Harness| {
+            let mut texts: Vec<String> =
+                harness.view().activities.values().map(crate::Activity::describe).collect();
+            texts.sort();
+            texts
+        };
+        let mut harness = Harness::new();
+        harness.up(worker("worker:1"));
+        harness.advance(10_000);
+        harness.hang_stops();
+        harness.up(worker("worker:2"));
+        harness.advance(20_000);
+        assert_eq!(activities(&harness), expected);
+        harness.finish_stops();
+        harness.advance(20_000);
+        assert!(activities(&harness).is_empty());
+        assert_eq!(harness.images("worker"), ["worker:2"]);
+    }
+}

@@ -90,10 +90,18 @@ impl Service<'_> {
 
     /// Why a container counts as stuck, if one has been starting for too long.
     pub(super) fn slow_start(&self) -> Option<String> {
-        let mut slow = self.unready().filter(|it| self.time_in_state(it) > STEP_TIME_MAX);
+        let mut slow = self
+            .unready()
+            .filter(|it| self.time_in_state(it) > STEP_TIME_MAX && !self.awaits_predecessor(it));
         let first = slow.next()?;
         let container = slow.find(|it| it.node == self.view.me).unwrap_or(first);
         Some(format!("for more than {STEP_TIME_MAX}, {}", self.why_unready(container)))
+    }
+
+    /// Whether a container waits for the end of the one that it replaces, which may take the whole `stop_grace_period`.
+    fn awaits_predecessor(&self, container: &ContainerRecord) -> bool {
+        let is_global = self.spec.is_some_and(|spec| spec.deploy.mode.is_global());
+        self.live.iter().any(|old| container.awaits_end_of(old, is_global))
     }
 
     /// Whether this node knows more than the others about why the service is not ready.

@@ -82,7 +82,7 @@ impl Service<'_> {
     }
 
     fn works(&self, container: &ContainerRecord) -> bool {
-        container.is_healthy()
+        container.is_serving()
             && !container.is_paused()
             && !self.is_failing(container)
             && !self.view.is_runtime_down(container.node)

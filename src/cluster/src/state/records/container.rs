@@ -109,6 +109,19 @@ impl ContainerRecord {
         self.state.is_up() && self.is_withdrawn() && self.one_off.is_none()
     }
 
+    /// Whether it is created, and has not started while another container of its replica is terminating. The replicas of a
+    /// global service share their slot, and differ by node.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn awaits_end_of(&self, old: &Self, is_global: bool) -> bool {
+        self.state == ContainerState::Pending
+            && self.runtime_id.is_some()
+            && self.one_off.is_none()
+            && old.is_terminating()
+            && old.slot == self.slot
+            && (old.node == self.node || !is_global)
+    }
+
     /// Whether its node is stopping it, or has stopped it, while its service should run, as in an update or a drain. It
     /// does not count as completed, and is restarted if it is still needed.
     #[must_use]
