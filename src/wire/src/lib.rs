@@ -130,8 +130,9 @@ pub use problem::{Problem, ProblemKind};
 pub use project_rights::{ProjectAccess, ProjectAction, ProjectRight};
 pub use reboot::{NodeReboot, Reboot, RebootStage, RebootState, StartReboot};
 pub use rollouts::{
-    ChangeKind, Explanation, Migrate, Move, NodeVerdict, Rebalance, ReplicaPlace, Revision,
-    RevisionChange, Rollback, RolloutAction, RolloutVerb, VersionResult,
+    ChangeKind, Explanation, Migrate, Move, NodeVerdict, OutputKind, OutputSection, Rebalance,
+    ReplicaPlace, Revision, RevisionChange, Rollback, RolloutAction, RolloutVerb, VersionOutput,
+    VersionResult, VersionStage,
 };
 pub use secret_value::SecretValue;
 pub use secrets::{

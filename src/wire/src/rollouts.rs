@@ -127,6 +127,80 @@ pub struct Revision {
     /// Why its rollout has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// How far its deployment has come. Only the current version has a stage, until it has been watched or has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<VersionStage>,
+    /// What its stage waits for, as it follows "waiting for".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    /// The migrations that keep it queued. Stopping these services ends the wait.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queued_behind: Vec<String>,
+    /// The services that have a running container of this version. A container that several versions have in common counts
+    /// for the newest of them that has begun to replace containers. Release 0.6 does not report this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub serves: Option<Vec<String>>,
+    /// What has gone wrong without holding it up, such as the migration of a rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+text_enum! {
+    /// How far the deployment of a version has come. A version exists once its images are built and pinned.
+    pub enum VersionStage {
+        #![non_exhaustive]
+        /// A migration of an earlier version still runs.
+        Queued = "queued",
+        /// Its migrations have not completed.
+        Migrating = "migrating",
+        /// Its changed services are rolling out.
+        Replacing = "replacing",
+        /// The services that it drops are being removed.
+        Retiring = "retiring",
+        /// It serves, and a crash loop would still be attributed to it.
+        Watching = "watching",
+    }
+}
+
+/// The evidence of a version: the output of its build and its migrations, and the last lines of whatever has failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VersionOutput {
+    /// Its parts, in the order of the stages.
+    pub sections: Vec<OutputSection>,
+}
+
+/// The output of a version's build, or of one of its containers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OutputSection {
+    /// What has written it.
+    pub kind: OutputKind,
+    /// The container's service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// The container's name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<String>,
+    /// Why the container has failed, if it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// Its last lines.
+    pub lines: Vec<String>,
+    /// Why lines are missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+}
+
+text_enum! {
+    /// What has written a part of a version's output.
+    pub enum OutputKind {
+        #![non_exhaustive]
+        /// The attempt that loaded the files of a source, and built its images.
+        Build = "build",
+        /// A migration.
+        Migration = "migration",
+        /// A replica that has failed.
+        Replica = "replica",
+    }
 }
 
 text_enum! {
@@ -137,6 +211,8 @@ text_enum! {
         RollingOut = "rolling_out",
         /// It is the current version, and its rollout is complete.
         Deployed = "deployed",
+        /// It has rolled out, but a service of it kept crashing while it was watched.
+        Crashing = "crashing",
         /// Its rollout has failed.
         Failed = "failed",
         /// Its rollout was aborted, or the next version is a rollback.

@@ -100,6 +100,11 @@ fn revision(
         changed_variables: changed_variables.into_iter().map(str::to_owned).collect(),
         result: Some(result),
         failure,
+        stage: None,
+        waits_for: None,
+        queued_behind: vec![],
+        serves: None,
+        warning: None,
     }
 }
 
