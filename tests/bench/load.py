@@ -1,30 +1,38 @@
 #!/usr/bin/env python3
-"""Many containers on many nodes: Fizz compared with Docker Swarm.
+"""Many containers on many nodes: Fizz compared with Docker Swarm and Nomad.
 
-    sudo tests/bench/load.py [--nodes 10] [--containers 1000] [--only fizz|swarm] target/release/fizz [PHASE...]
+    sudo tests/bench/load.py [--nodes 10] [--containers 1000] [--only fizz,swarm,nomad] target/release/fizz [PHASE...]
 
 Each contender gets a new lab with the same engine and image, one after the other. The labs' data is in memory, as the
-nodes would otherwise share one disk. The swarm has three managers and overlay networks, and no Fizz daemon runs beside
-it. Both deploy the same services, two to a network, so that Swarm's default subnets of 256 addresses suffice. The
-services have no health checks, whose processes would keep a small machine busy. Times run from the start of a command
-until the engines' events show the desired containers and no others. The phases, in this order:
+nodes would otherwise share one disk. Swarm has three managers and Nomad three servers, which run containers too, and no
+Fizz daemon runs beside them. The services have no health checks, whose processes would keep a small machine busy.
+
+Fizz and Swarm deploy the same Compose file, except that each is told in its own way to use the local image. It has two
+services to a network, so that Swarm's default subnets of 256 addresses suffice. Nomad gets a job that is made from that
+file, with the same parallelism, and with `monitor` as its `min_healthy_time`. It has less to do than the others: its
+containers are on Docker's default bridge, it collects no logs, and it stops a container before it starts the replacement.
+
+Times run from the start of a command until the engines' events show the desired containers and no others. The phases, in
+this order:
 
   deploy   the first deployment. It always runs
   rest     the CPU time and anonymous memory of all processes on the nodes, except those of the services
-  ps       `fizz ps` and `docker stack ps` on the first node; the median of five
+  ps       `fizz ps`, `docker stack ps` and `nomad job allocs` on the first node; the median of five
   update   a rolling update of the first `--updated` services: a tenth of the replicas at a time, start-first,
            `monitor: 1s`
   dead     from the power failure of the last node until the others run all replicas
 
 A phase that exceeds `--limit` reports how far it got, and the exit status is then 1. An unfinished deployment or update
 ends that contender's run. Kernel limits that are too low are raised for the run, and restored. Needs docker.io,
-busybox-static and a kernel with VXLAN.
+busybox-static, a kernel with VXLAN, and the program `nomad` in PATH or given with `--nomad`.
 """
 
 import argparse
 import http.client
+import json
 import math
 import os
+import shutil
 import signal
 import statistics
 import subprocess
@@ -35,6 +43,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+import nomad
 from engines import VERSION_LABEL, Engine, get_json
 from kernel import available_mb, descendants, lab_cpu_seconds, machine_cpu_seconds, raised_limits
 from real import keep_data_in_memory, load_average
@@ -50,6 +59,11 @@ PS_ROUNDS = 5
 PROGRESS_SECONDS = 30
 AVAILABLE_MB_MIN = 1000
 SERVICE_PROGRAMS = ("sh", "sleep")
+DAEMONS = ("fizz", "dockerd", "nomad")
+CONTENDERS = ("fizz", "swarm", "nomad")
+
+# The results of one contender, by their names and units.
+Figures = dict[tuple[str, str], float]
 
 
 def has_ipvs() -> bool:
@@ -68,8 +82,9 @@ FAILURES = (Unfinished, RuntimeError, OSError, subprocess.SubprocessError, http.
 class Fizz(ServiceLab):
     title = "Fizz"
 
-    def service(self, keys: dict) -> dict:
-        return keys | {"pull_policy": "never"}
+    def write_file(self, services: dict[str, dict], **sections: object) -> Path:
+        services = {name: keys | {"pull_policy": "never"} for name, keys in services.items()}
+        return self.compose_file(PROJECT, services, **sections)
 
     def tool_command(self, *words: object) -> list[object]:
         return [self.cli, "--host", f"unix://{self.daemon_socket('a')}", "-p", PROJECT, *words]
@@ -85,16 +100,25 @@ class Fizz(ServiceLab):
         return all(service["ready"] and service["stage"] == "done" for service in services)
 
 
-class Swarm(ServiceLab):
-    title = "Swarm"
+class Peer(ServiceLab):
+    """A lab whose nodes run another orchestrator."""
 
-    def boot_cluster(self, runtime: str) -> None:
+    def boot_without_fizz(self, runtime: str) -> list[dict]:
+        """Returns the nodes' entries in `fizz lab status`."""
         self.start(self.nodes, runtime, "--no-cluster")
         machines = list(self.machines.values())
         self.names = [machine["name"] for machine in machines]
         for machine in machines:
             os.kill(machine["daemon"], signal.SIGTERM)
         wait_until("Fizz has ended", lambda: not any(Path(f"/proc/{it['daemon']}").exists() for it in machines))
+        return machines
+
+
+class Swarm(Peer):
+    title = "Swarm"
+
+    def boot_cluster(self, runtime: str) -> None:
+        machines = self.boot_without_fizz(runtime)
         first = machines[0]["address"]
         self.output("a", "docker", "swarm", "init", "--advertise-addr", first)
         for number, machine in enumerate(machines[1:], 1):
@@ -106,6 +130,9 @@ class Swarm(ServiceLab):
 
     def get(self, path: str) -> list[dict]:
         return get_json(self.engine_socket("a"), path)
+
+    def write_file(self, services: dict[str, dict], **sections: object) -> Path:
+        return self.compose_file(PROJECT, {name: self.service(keys) for name, keys in services.items()}, **sections)
 
     def service(self, keys: dict) -> dict:
         # Swarm has no pull policy: it asks the registry before each start, unless the image is given by its id.
@@ -129,10 +156,63 @@ class Swarm(ServiceLab):
         )
 
 
-class Run:
-    """The phases of one contender. `figures` gets each result, by its name and unit."""
+class Nomad(Peer):
+    title = "Nomad"
 
-    def __init__(self, lab: Fizz | Swarm, args: argparse.Namespace, figures: dict[tuple[str, str], float]) -> None:
+    def boot_cluster(self, runtime: str) -> None:
+        servers = [machine["address"] for machine in self.boot_without_fizz(runtime)[:MANAGERS]]
+        for node in self.names:
+            settings, data = self.dir / f"{node}.hcl", self.disk(node) / "nomad"
+            settings.write_text(nomad.agent_settings(self.address(node), servers, data, self.engine_socket(node)))
+            self.log(node).touch()
+            # The node's first process adopts the agent, which then ends with the node.
+            script = 'setsid "$1" agent -config "$2" >"$3" 2>&1 &'
+            self.output(node, "sh", "-c", script, "sh", self.cli, settings, self.log(node))
+        wait_until("all nodes are ready", self.are_nodes_ready)
+        print(f"  {self.output('a', self.cli, 'version').splitlines()[0]}", flush=True)
+
+    def log(self, node: str) -> Path:
+        return self.dir / f"{node}.log"
+
+    def are_nodes_ready(self) -> bool:
+        for node in self.names:
+            programs = descendants([self.machines[node]["pid"]]).values()
+            if self.log(node).stat().st_size and self.cli.name not in programs:
+                raise RuntimeError(f"Nomad has ended on node {node}: {self.log(node).read_text()[-1000:]}")
+        try:
+            nodes = self.get("node", "status")
+        except RuntimeError:
+            return False  # The servers have no leader yet.
+        return sum(it["Status"] == "ready" and it["Drivers"]["docker"]["Healthy"] for it in nodes) == self.nodes
+
+    def get(self, *words: object) -> list[dict]:
+        return json.loads(self.execute(*self.tool_command(*words, "-json")).stdout)
+
+    def write_file(self, services: dict[str, dict], **_: object) -> Path:
+        file = self.dir / f"{PROJECT}.json"
+        file.write_text(json.dumps(nomad.job(services)))
+        return file
+
+    def tool_command(self, *words: object) -> list[object]:
+        return self.words_on("a", "env", f"NOMAD_ADDR=http://{self.address('a')}:{nomad.HTTP_PORT}", self.cli, *words)
+
+    def deploy_command(self, file: Path) -> list[object]:
+        return self.tool_command("job", "run", "-detach", "-json", file)
+
+    def ps_command(self) -> list[object]:
+        return self.tool_command("job", "allocs", PROJECT)
+
+    def is_settled(self) -> bool:
+        return all(deployment["Status"] == "successful" for deployment in self.get("deployment", "list"))
+
+
+Contender = Fizz | Swarm | Nomad
+
+
+class Run:
+    """The phases of one contender. `figures` gets each result."""
+
+    def __init__(self, lab: Contender, args: argparse.Namespace, figures: Figures) -> None:
         self.lab, self.args, self.figures = lab, args, figures
         self.engines = {node: Engine(lab.engine_socket(node)) for node in lab.names}
         self.replicas = args.containers // args.services
@@ -165,9 +245,9 @@ class Run:
             networks[network] = {}
             keys = {"labels": {VERSION_LABEL: version}, "environment": {"VERSION": version}, "networks": [network]}
             keys["deploy"] = {"replicas": self.replicas, "update_config": update}
-            services[f"web{number}"] = self.lab.service(idle_service(keys))
+            services[f"web{number}"] = idle_service(keys)
         # Only `docker stack deploy` needs the version.
-        file = self.lab.compose_file(PROJECT, services, networks=networks, version="3.8")
+        file = self.lab.write_file(services, networks=networks, version="3.8")
         self.desired = Counter(versions * self.replicas)
         self.time_command(name, self.lab.deploy_command(file), new_containers)
         self.wait(self.lab.is_settled, lambda: "the containers run, but the services are not reported as ready", 1)
@@ -252,8 +332,8 @@ class Run:
         for program, (cpu, memory) in sorted(sums.items()):
             print(f"    {len(parts[program]):5} x {program:<24} {cpu:7.2f} % of a core {memory:9.1f} MB")
         print(f"    the whole machine: {machine_cpu / seconds * 100:.1f} % of a core, {available_mb():.0f} MB free")
-        daemons = [program for program in sums if program.split()[0] in ("fizz", "dockerd")]
-        for name, included in [("all parts", list(sums)), ("fizz and dockerd", daemons)]:
+        daemons = [program for program in sums if program.split()[0] in DAEMONS]
+        for name, included in [("all parts", list(sums)), ("orchestrator and dockerd", daemons)]:
             self.record(f"CPU at rest, {name}", "% of a core", sum(sums[program][0] for program in included))
             self.record(f"memory at rest, {name}", "MB", sum(sums[program][1] for program in included))
 
@@ -280,7 +360,7 @@ def usages(programs: dict[int, str]) -> dict[int, tuple[float, float]]:
     return found
 
 
-def measure(lab: Fizz | Swarm, args: argparse.Namespace, figures: dict[tuple[str, str], float]) -> bool:
+def measure(lab: Contender, args: argparse.Namespace, figures: Figures) -> bool:
     """Runs the phases in a new lab, and returns whether all have finished."""
     start = time.monotonic()
     print(f"\n{lab.title} (load {load_average()}, {available_mb():.0f} MB free)", flush=True)
@@ -327,16 +407,21 @@ def wait_for_idle_machine() -> None:
     print("\nThe machine is busy with other work.", flush=True)
 
 
-def compare(fizz: dict[tuple[str, str], float], swarm: dict[tuple[str, str], float]) -> None:
+def compare(fizz: Figures, peer_title: str, peer: Figures) -> None:
     print()
-    for key in fizz | swarm:
+    for key in fizz | peer:
         name, unit = key
-        values = [f"{figures[key]:.3f} {unit}" if key in figures else "no result" for figures in (fizz, swarm)]
-        line = f"{name}: Fizz {values[0]}, Swarm {values[1]}"
-        if key in fizz and key in swarm:
-            report_figure(f"{line}, ratio {fizz[key] / swarm[key]:.2f}", "below 1", fizz[key] < swarm[key])
+        values = [f"{figures[key]:.3f} {unit}" if key in figures else "no result" for figures in (fizz, peer)]
+        line = f"{name}: Fizz {values[0]}, {peer_title} {values[1]}"
+        if key in fizz and key in peer:
+            report_figure(f"{line}, ratio {fizz[key] / peer[key]:.2f}", "below 1", fizz[key] < peer[key])
         else:
             print(line)
+
+
+def new_lab(name: str, args: argparse.Namespace) -> Contender:
+    kind, cli = {"fizz": (Fizz, args.fizz), "swarm": (Swarm, args.fizz), "nomad": (Nomad, args.nomad)}[name]
+    return kind(f"bench-load-{name}", args.nodes, args.fizz, cli)
 
 
 def parse_args() -> argparse.Namespace:
@@ -347,7 +432,8 @@ def parse_args() -> argparse.Namespace:
     parser.add_argument("--containers", type=int, default=1000)
     parser.add_argument("--services", type=int, help="default: one for every 50 containers")
     parser.add_argument("--updated", type=int, help="services in the update; default: a quarter")
-    parser.add_argument("--only", choices=["fizz", "swarm"])
+    parser.add_argument("--only", default=",".join(CONTENDERS), help="the contenders, with commas between them")
+    parser.add_argument("--nomad", default="nomad", help="the path of Nomad's program; default: from PATH")
     parser.add_argument("--limit", type=float, default=600, help="seconds for each phase")
     parser.add_argument("--rest", type=float, default=60, help="seconds of the measurement at rest")
     args = parser.parse_intermixed_args()
@@ -355,6 +441,16 @@ def parse_args() -> argparse.Namespace:
     args.updated = args.updated or math.ceil(args.services / 4)
     if unknown := set(args.phases) - set(PHASES):
         parser.error(f"there is no phase {', '.join(sorted(unknown))}")
+    args.only = args.only.split(",")
+    if unknown := set(args.only) - set(CONTENDERS):
+        parser.error(f"there is no contender {', '.join(sorted(unknown))}; choose from {', '.join(CONTENDERS)}")
+    if "nomad" in args.only:
+        if not (program := shutil.which(args.nomad)):
+            parser.error(
+                f"there is no program {args.nomad}; install Nomad (HashiCorp's or conda-forge's package `nomad`), "
+                "give its path with --nomad, or leave it out with --only fizz,swarm"
+            )
+        args.nomad = Path(program)
     if args.nodes < MANAGERS:
         parser.error(f"--nodes must be at least {MANAGERS}")
     if args.containers < 1 or args.containers % args.services or not 0 < args.containers // args.services <= REPLICAS_MAX:
@@ -374,17 +470,16 @@ def main() -> None:
         print("The kernel has no IPVS, so Swarm's services use `endpoint_mode: dnsrr` and set up no load balancer.")
     if not Path("/sys/module/wireguard").exists():
         print("The kernel has not loaded WireGuard. Without it, Fizz's own implementation counts among its processes.")
-    contenders = [it for it in (Fizz, Swarm) if args.only in (None, it.title.lower())]
-    figures: list[dict[tuple[str, str], float]] = [{} for _ in contenders]
+    figures: dict[str, Figures] = {name: {} for name in args.only}
     finished = []
     with raised_limits(args.containers):
-        for contender, results in zip(contenders, figures):
+        for name, results in figures.items():
             if finished:
                 wait_for_idle_machine()
-            lab = contender(f"bench-load-{contender.title.lower()}", args.nodes, args.fizz, args.fizz)
-            finished.append(measure(lab, args, results))
-    if not args.only:
-        compare(*figures)
+            finished.append(measure(new_lab(name, args), args, results))
+    if fizz := figures.pop("fizz", None):
+        for name, peer in figures.items():
+            compare(fizz, name.title(), peer)
     sys.exit(0 if all(finished) else 1)
 
 

@@ -8,9 +8,8 @@ at the end. Both tools deploy the same file alternately, with the same two image
 measured time is from the start of the command until ten containers of the new image are healthy and no other one runs.
 The state is polled every 50 ms: the engine checks the health of a swarm's containers, and Fizz that of its own. Tables:
 
-  written     two at a time, start-first, `monitor: 1s`. Fizz continues when a group has been healthy for `monitor`; a
-              swarm continues at once, and only monitors the last group
-  watched     the same, but the swarm waits between groups (`delay: 1s`) for as long as Fizz does because of `monitor`
+  written     two at a time, start-first, `monitor: 1s`
+  delayed     the same with `delay: 1s`: both pause between groups
   unwatched   `monitor: 1ms`: neither waits, so only the time of the orchestrators themselves is left
 
 Needs docker.io and busybox-static. The ratios count, as both are slower on a busy machine.
@@ -37,11 +36,11 @@ REPLICAS = 10
 POLL_INTERVAL = 0.05
 TIMEOUT = 120.0
 PROJECT = "bench"
-# The title of each table, and the additions to `update_config` for Fizz and for the swarm.
+# The title of each table, and its additions to `update_config`.
 TABLES = {
-    "written": ("as it is written: monitor 1s", {}, {}),
-    "watched": ("each group watched for 1 s by both", {}, {"delay": "1s"}),
-    "unwatched": ("not watched: monitor 1ms", {"monitor": "1ms"}, {"monitor": "1ms"}),
+    "written": ("as it is written: monitor 1s", {}),
+    "delayed": ("with pauses: monitor 1s, delay 1s", {"delay": "1s"}),
+    "unwatched": ("not watched: monitor 1ms", {"monitor": "1ms"}),
 }
 
 
@@ -234,27 +233,27 @@ def format_log(output):
 
 
 def compare(lab, name, options):
-    title, fizz_update, swarm_update = TABLES[name]
-    tools = [(Fizz(lab), fizz_update), (Swarm(lab), swarm_update)]
+    title, update = TABLES[name]
+    tools = [Fizz(lab), Swarm(lab)]
     print(f"{name}: {REPLICAS} replicas, two at a time, start-first, {title}; {options.rounds} rounds")
-    deployments = {tool.name: [] for tool, _ in tools}
+    deployments = {tool.name: [] for tool in tools}
     for number in range(options.rounds):
         load_before = load_average()
         # The order of the tools alternates, too.
-        for tool, update in tools if number % 2 == 0 else tools[::-1]:
+        for tool in tools if number % 2 == 0 else tools[::-1]:
             first = Deployment(tool, write_compose_file(lab, 1, update), 1, options.log)
             time.sleep(2)
             second = Deployment(tool, write_compose_file(lab, 2, update), 2, options.log)
             deployments[tool.name].append((first, second))
             remove_and_wait(lab, tool)
-        pairs = [deployments[tool.name][-1] for tool, _ in tools]
+        pairs = [deployments[tool.name][-1] for tool in tools]
         times = ", ".join(f"{first.deploy_seconds:.2f} and {second.deploy_seconds:.2f} s" for first, second in pairs)
         print(
             f"  round {number + 1}: first deploy and update {times}   (load {load_before} to {load_average()})",
             flush=True,
         )
     print(f"  {'median (least to most)':<22} {'first deploy, s':>22} {'update, s':>22} {'command says so, s':>22}")
-    for tool, _ in tools:
+    for tool in tools:
         first_deployments, updates = zip(*deployments[tool.name])
         columns = [
             [deployment.deploy_seconds for deployment in first_deployments],
@@ -267,11 +266,11 @@ def compare(lab, name, options):
         ("update", 1, "deploy_seconds"),
         ("command", 1, "command_seconds"),
     ]:
-        times = [[getattr(pair[index], attribute) for pair in deployments[tool.name]] for tool, _ in tools]
+        times = [[getattr(pair[index], attribute) for pair in deployments[tool.name]] for tool in tools]
         ratios = [fizz_time / swarm_time for fizz_time, swarm_time in zip(*times)]
         ratio = statistics.median(times[0]) / statistics.median(times[1])
         print(f"  {title:<12} ratio of medians {ratio:.2f}, of rounds {min(ratios):.2f} to {max(ratios):.2f}")
-    for tool, _ in tools:
+    for tool in tools:
         updates = [second for _, second in deployments[tool.name]]
         degraded_seconds = sum(update.degraded_seconds for update in updates)
         print(

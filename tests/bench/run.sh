@@ -13,8 +13,8 @@ source tests/run/prerequisites.sh
 
 # Each has a function: `measure_load_small` measures `load-small`.
 COMPARISONS=(
-    membership failover address gossip rollout up load-small load load-old-docker postgres-restore health dns ingress mesh
-    http images
+    membership failover address gossip rollout up load-small load-nomad load load-old-docker postgres-restore health dns
+    ingress mesh http images
 )
 # These need a bench of the same name from Cargo.toml.
 RUST_BENCHES=(membership gossip up dns ingress http)
@@ -154,17 +154,32 @@ measure_up() {
 }
 
 measure_load_small() {
-    "${NEWEST_DOCKER[@]}" tests/bench/load.py "$FIZZ" --nodes 3 --containers 90
+    "${NEWEST_DOCKER[@]}" tests/bench/load.py "$FIZZ" --nodes 3 --containers 90 --only fizz,swarm
+}
+
+measure_load_nomad() {
+    find_nomad || die "needs Nomad; put it in PATH, or set FIZZ_TEST_NOMAD to the path of its binary"
+    "${NEWEST_DOCKER[@]}" tests/bench/load.py "$FIZZ" --nodes 4 --containers 120 --nomad target/nomad
+}
+
+# Copies Nomad to target/nomad, as the newest Docker sees only the checkout. Without one, micromamba gets conda-forge's.
+find_nomad() {
+    local program=${FIZZ_TEST_NOMAD:-$(command -v nomad)}
+    if [[ -z $program ]]; then
+        micromamba create -y -q -r "$work/mamba" -p "$work/nomad" -c conda-forge nomad >"$work/micromamba" 2>&1 || return
+        program=$work/nomad/bin/nomad
+    fi
+    as_user cp "$program" target/nomad
 }
 
 measure_load() {
-    "${NEWEST_DOCKER[@]}" tests/bench/load.py "$FIZZ" --limit 1200 --rest 30
+    "${NEWEST_DOCKER[@]}" tests/bench/load.py "$FIZZ" --limit 1200 --rest 30 --only fizz,swarm
 }
 
 # This is the distribution's Docker, which is 20.10 on Debian 12. Before version 28.2, each replica has a pause container.
 measure_load_old_docker() {
     dockerd --version
-    tests/bench/load.py "$FIZZ" --containers 200 --rest 18
+    tests/bench/load.py "$FIZZ" --containers 200 --rest 18 --only fizz,swarm
 }
 
 measure_postgres_restore() {

@@ -68,7 +68,7 @@ class ServiceLab(Lab):
         }
         self.must("-p", PROJECT, "up", "-f", self.compose_file(PROJECT, {"web": service | keys}), "--wait")
 
-    def compose_file(self, project: str, services: dict, **sections: dict) -> Path:
+    def compose_file(self, project: str, services: dict, **sections: object) -> Path:
         file = self.dir / f"{project}.yaml"
         file.write_text(json.dumps({"services": services} | sections))
         return file
