@@ -3,11 +3,10 @@
 import hmac
 import http.client
 import http.server
-import os
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
+import git_http
 from files import write_files
 from judge import Judge
 from lab import OUTSIDE, Lab
@@ -15,8 +14,6 @@ from programs import execute
 
 PORT = 3000
 WEBHOOK_SECONDS_MAX = 30
-# Git ignores this machine's settings.
-ENVIRONMENT = {"PATH": os.environ["PATH"], "GIT_CONFIG_NOSYSTEM": "1", "GIT_CONFIG_GLOBAL": os.devnull}
 
 
 class Forge:
@@ -31,7 +28,7 @@ class Forge:
         judge.spawn(self.serve)
 
     def git(self, *words: str) -> str:
-        variables = [f"{name}={value}" for name, value in ENVIRONMENT.items()]
+        variables = [f"{name}={value}" for name, value in git_http.ENVIRONMENT.items()]
         author = ("-c", "user.name=Operator", "-c", "user.email=operator@shop.test")
         return execute("env", "-i", *variables, "git", "-C", self.folder, *author, *words).stdout.strip()
 
@@ -82,23 +79,9 @@ class Forge:
                 server.handle_request()
 
     def respond(self, request: http.server.BaseHTTPRequestHandler) -> None:
-        path, _, query = request.path.partition("?")
-        variables = ENVIRONMENT | {
-            "GIT_PROJECT_ROOT": str(self.folder.parent),
-            "GIT_HTTP_EXPORT_ALL": "1",
-            "GIT_PROTOCOL": request.headers.get("Git-Protocol", ""),
-            "REQUEST_METHOD": request.command,
-            "PATH_INFO": path,
-            "QUERY_STRING": query,
-            "CONTENT_TYPE": request.headers.get("Content-Type", ""),
-            "HTTP_CONTENT_ENCODING": request.headers.get("Content-Encoding", ""),
-        }
-        body = request.rfile.read(int(request.headers.get("Content-Length", 0)))
         if self.is_failing:
-            output = b"Status: 503\r\n\r\n"
+            git_http.read_body(request)
+            request.send_response_only(503)
+            request.end_headers()
         else:
-            output = subprocess.run(["git", "http-backend"], input=body, env=variables, capture_output=True).stdout
-        # The output has its own headers, and the end of the connection ends the response.
-        request.send_response_only(int(output.split()[1]) if output.startswith(b"Status:") else 200)
-        request.flush_headers()
-        request.wfile.write(output)
+            git_http.respond(request, self.folder.parent)
