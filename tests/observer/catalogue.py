@@ -3,9 +3,12 @@
 from dataclasses import dataclass
 
 import steps  # noqa: F401 (fills the table)
+from blog import steps as blog_steps  # noqa: F401 (fills the table)
+from blog.blog import Blog
+from blog.project import MIGRATIONS as BLOG_MIGRATIONS
 from ha_site import archive_steps, data_steps, recipe_steps, steps as site_steps  # noqa: F401 (fills the table)
 from ha_site.site import Site
-from installation import Installation
+from premises import Premises
 from shop import Shop
 from table import TABLES, Table
 
@@ -31,12 +34,13 @@ SITE_SETUP = {
     "snapshot": ("no", "yes"),
     "backups": ("manual", "scheduled"),
 }
+BLOG_SETUP = {"disks": ("host",), "migration": BLOG_MIGRATIONS, "start": ("cluster",)}
 
 
 @dataclass(frozen=True)
 class Application:
     name: str
-    installation: type[Installation]
+    installation: type[Premises]
     kinds: Table
     # The values of each setting that a seed draws once.
     setup: dict[str, tuple[str, ...]]
@@ -48,4 +52,5 @@ class Application:
 
 SHOP = Application("shop", Shop, TABLES["shop"], SHOP_SETUP, fault_share=0.3, reports_outages=False)
 SITE = Application("site", Site, TABLES["site"], SITE_SETUP, fault_share=0, reports_outages=True)
-APPLICATIONS = {application.name: application for application in (SHOP, SITE)}
+BLOG = Application("blog", Blog, TABLES["blog"], BLOG_SETUP, fault_share=0, reports_outages=False)
+APPLICATIONS = {application.name: application for application in (SHOP, SITE, BLOG)}

@@ -46,6 +46,7 @@ def script(failure: Outcome, settings: Settings) -> str:
         lines += [f"    --step {shlex.quote(str(step))}", *(f"    #   {action}" for action in actions)]
     words = [sys.argv[0], settings.fizz, "--application", settings.application.name, "--database", settings.engine]
     words += ["--recipe", settings.recipe] if settings.recipe else []
+    words += ["--ignore", *settings.ignored_rules] if settings.ignored_rules else []
     words += ["--seeds", plan.seed, "--setup", assignments(plan.setup)]
     words += ["--steps", 0] * (not plan.steps)
     return "\n".join([*lines, ")", f'{shlex.join(map(str, words))} "${{steps[@]}}"', ""])

@@ -5,8 +5,29 @@ from table import Table
 NO_STANDBY_COPY = "PostgreSQL replicates the data, and Fizz keeps no standby copy of it"
 NO_RECIPE = "it uses a variable or a command of the PostgreSQL recipe, which the shop does not include"
 NO_ARCHIVE = "the shop has backups of its volume, but no archive of every write"
+# These are the same for the shop and the site.
+ONLY_ON_THE_BLOG = dict.fromkeys(
+    "crash-late deploy-while-stopped fail-repeatedly push-twice run stale-image update-image".split(),
+    "it is judged by the release and the end that each program logs, and only the blog's programs do that",
+)
+BLOG_GAPS = {
+    "its database is outside the cluster, so it has no volume, backup, standby copy or recipe": """
+        adopt-copy approve-commit backup backup-target-down change-mount change-standby configure damage-repository
+        damage-rows delete-files down-with-volumes failing-archive full-data-disk image-only-on-owner import-database
+        mistyped-archive move psql rebuild rebuild-from-archive refused-restore remove-earlier-copies remove-standby-copy
+        rename-database restore restore-to-time revert rollback-with-data scale-members scheduled-backup second-project
+        shrink-and-grow stale-standby""",
+    "its rules blame each failed request and each lost process on a deployment, so no fault may occur": """
+        blackout block-mesh-port crashing-service floating-address forge-down full-disk kill-process partition power-cut
+        power-cut-primary-holder prune reboot receiver-down reload-firewall reload-sysctls replace-node restart-program
+        scale-on-full-disk stop-container unplug wide-route""",
+    "it stops or starts containers without a new version, which the rules for versions could not tell from a fault": """
+        down down-other-file node-reboot pause restart restart-one restart-rolling scale-web stop stop-one""",
+    "it needs an application at rest, and deploys no version": "cluster-upgrade idle init push-invalid",
+    "the arguments and the order of the blog's steps cover it": "failed-update pause-source push-failing rollback-commit",
+}
 REASONS = {
-    "shop": {
+    "shop": ONLY_ON_THE_BLOG | {
         "configure": NO_RECIPE,
         "failing-archive": NO_ARCHIVE,
         "import-database": NO_RECIPE,
@@ -20,7 +41,7 @@ REASONS = {
         "shrink-and-grow": NO_RECIPE,
         "stale-standby": "the daemons make the standby copy, so only a partition stops it, and that is a step of its own",
     },
-    "site": {
+    "site": ONLY_ON_THE_BLOG | {
         "adopt-copy": "it adopts one volume on one node, and the copy of one member is not the database",
         "change-mount": "the recipe fixes the data directory, which its user can't create outside the volume",
         "change-standby": NO_STANDBY_COPY,
@@ -30,6 +51,7 @@ REASONS = {
         "remove-standby-copy": NO_STANDBY_COPY,
         "rename-database": "the clients reach the database as `primary.db`, and the recipe's files depend on that name",
     },
+    "blog": {name: reason for reason, names in BLOG_GAPS.items() for name in names.split()},
 }
 
 

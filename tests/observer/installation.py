@@ -1,28 +1,22 @@
-"""The operator's installation: a lab with an application on it, and everybody who watches it. Steps act on it."""
+"""An application whose database runs in the cluster, and everybody who watches its data. Steps act on it."""
 
-import itertools
-import random
 import subprocess
-import threading
 import time
-from abc import ABC, abstractmethod
-from collections.abc import Callable
+from abc import abstractmethod
+from collections import Counter
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from cluster import Cluster
-from command_line import CommandLine, Refused, Result
+from command_line import Result
 from customer import Customer
 from files import write_files
 from judge import Judge, Violation
-from lab import NODES, OUTSIDE, Lab
+from lab import OUTSIDE, Lab
 from ledger import Contents
 from once import Once
-from pager import Pager
+from premises import Premises, Version
 from servers import Servers
-from truth import Truth
 from writes import Writes
 
 if TYPE_CHECKING:
@@ -32,58 +26,28 @@ BACKUP_PORT = 8000
 FAILOVER_SECONDS = 30
 FAULT_SECONDS_MAX = 75
 RECOVERY_SECONDS = 60
-# An application's dataclass of what differs between the files that the operator deploys. Steps use the fields that all have.
-Version = Any
 
 
-class Installation(ABC):
-    project: str
-    # The name that stands for the database's data in commands, and a directory on it in the database's containers.
-    volume: str
+class Installation(Premises):
+    # A directory on the database's volume, in its containers.
     data_path: str
     image: str
     # The kinds of the servers that run the database, and that have a volume for each replica.
     database_kind: str
     member_kind: str
-    # What the operator wants to run.
-    version: Version
     source: "Source"
 
     def __init__(self, lab: Lab, judge: Judge, customer: Customer, servers: Servers, writes: type[Writes]) -> None:
-        self.lab = lab
-        self.judge = judge
-        self.journal = lab.journal
-        self.fizz = CommandLine(lab, judge, lab.journal)
-        self.cluster = Cluster(lab, self.fizz, self.project, self.volume)
-        self.numbers = itertools.count(2)
-        # For the choices that differ each time that a step is repeated. The run seeds it.
-        self.dice = random.Random()
+        super().__init__(lab, judge, customer)
         self.repository = lab.dir / "backups" / self.project
         self.repository_url = f"rest:http://{lab.address(OUTSIDE)}:{BACKUP_PORT}/{self.project}"
         # By a snapshot's id.
         self.backups: dict[str, Contents] = {}
 
-        self.customer = customer
         self.servers = servers
-        self.pager = Pager(lab, judge, lab.journal)
-        self.truth = Truth(judge, self.cluster, customer, self.pager)
         self.writes = writes(judge, self.cluster, customer, self.pager)
         self.ledger = self.writes.ledger
         self.once = Once(self.fizz, self.writes)
-
-        # Of the current step: the nodes by their roles, and the block of commands in which its fault strikes.
-        self.nodes: dict[str, str] = {}
-        self.exposed: Callable[[], AbstractContextManager] = nullcontext
-        self.has_fault = False
-        self.commands_ended = threading.Event()
-
-    @abstractmethod
-    def install(self, is_standalone: bool) -> None:
-        """Goes from fresh machines to an application that answers."""
-
-    @abstractmethod
-    def files(self, version: Version) -> dict[str, str]:
-        """The texts that `fizz up` reads, by the names of their files."""
 
     @abstractmethod
     def execute_sql(self, statement: str) -> None:
@@ -92,10 +56,6 @@ class Installation(ABC):
     @abstractmethod
     def database_services(self) -> list[str]:
         """The services that must be stopped to replace the data."""
-
-    @abstractmethod
-    def prepare_step(self) -> None:
-        """Sets `nodes`. The node with the database that takes writes is also the `owner`."""
 
     @abstractmethod
     def server_counts(self) -> dict[str, int]:
@@ -108,6 +68,10 @@ class Installation(ABC):
     @abstractmethod
     def outlast(self, node: str, length: str) -> None:
         """Waits while a node is off or cut off."""
+
+    def figures(self) -> Counter:
+        rows = {"rows acknowledged": self.customer.acknowledged, "rows lost to announced failures": self.ledger.lost}
+        return Counter({name: len(it) for name, it in rows.items()})
 
     def failing(self, *nodes: str) -> AbstractContextManager:
         """Surrounds an unplanned failure of these nodes."""
@@ -157,25 +121,6 @@ class Installation(ABC):
         """Waits until the application is complete again. If it is not, the operator repairs it."""
         return self.judge.wait(self.has_all_servers, RECOVERY_SECONDS / 2)
 
-    def add_pager(self) -> None:
-        self.fizz.must("notify", "add", "pager", "--type", "webhook", stdin=self.pager.url)
-        self.insist(lambda: self.fizz.must("notify", "test", "pager"))
-
-    def status(self) -> str:
-        return "status says: " + " ".join(self.fizz.ask("status").text.split())
-
-    def form_cluster(self) -> None:
-        self.insist(lambda: self.fizz.must("init"))
-        for node in NODES[1:]:
-            self.insist(partial(self.join, node))
-
-    def join(self, node: str) -> None:
-        member = self.fizz.living_node(but=node)
-        token = self.fizz.must("token", "create", node=member).stdout.strip()
-        self.fizz.must("join", self.lab.address(member), "--token", "-", node=node, stdin=token)
-        self.fizz.nodes = [*self.fizz.nodes, node]
-        self.judge.expect(5, self.cluster.is_whole, f"{node} has joined, but the nodes do not see each other alive")
-
     @property
     def is_cluster(self) -> bool:
         return len(self.fizz.nodes) > 1
@@ -215,21 +160,6 @@ class Installation(ABC):
         answers = [(request.version, request.token) for request in self.customer.latest(now)]
         if not self.has_fault or self.customer.is_served(now):
             raise Violation(5, f"the command succeeded, but the answers are not {fields}; versions and tokens: {answers}")
-
-    def insist(self, command: Callable[[], object]) -> None:
-        """Repeats a command that `fizz up` can't make up for, until it succeeds."""
-        refusals = []
-
-        def succeeds() -> bool:
-            try:
-                command()
-            except Refused as refusal:
-                refusals.append(refusal)
-                return False
-            return True
-
-        if not self.judge.wait(succeeds, interval=10):
-            raise Violation(5, f"nothing is broken, and yet a command keeps failing: {refusals[-1]}")
 
     def take_orders(self) -> None:
         """Waits for rows that no copy so far has."""

@@ -3,7 +3,7 @@
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 RULES = {
     1: "Writes",
@@ -15,6 +15,15 @@ RULES = {
     7: "Once",
     8: "One holder",
     9: "No loop",
+    # The rules for versions.
+    11: "A migration ends by itself",
+    12: "Migrations come first",
+    13: "A service keeps serving",
+    14: "A rollback brings the containers back",
+    15: "A visitor cannot tell",
+    16: "What is named runs",
+    17: "A version has evidence",
+    18: "The history is for going back",
 }
 # Beyond this load for each core, deadlines grow with the load, up to a limit.
 USUAL_LOAD = 4
@@ -34,9 +43,10 @@ class Over(Exception):
 
 
 class Judge:
-    def __init__(self, patience_seconds: float) -> None:
+    def __init__(self, patience_seconds: float, ignored_rules: Collection[int] = ()) -> None:
         # The deadline for whatever the rules give no time for. Only a failing run waits that long.
         self.patience_seconds = patience_seconds
+        self.ignored_rules = ignored_rules
         self.error: Exception | None = None
         self.ended = threading.Event()
         self.threads: list[threading.Thread] = []
@@ -79,6 +89,11 @@ class Judge:
             if is_late:
                 return False
             self.sleep(interval)
+
+    def report(self, rule: int, evidence: str) -> None:
+        """Reports a violation after which the run could go on. It does so if the rule is ignored."""
+        if rule not in self.ignored_rules:
+            raise Violation(rule, evidence)
 
     def expect(self, rule: int, is_reached: Callable[[], object], otherwise: str) -> None:
         if not self.wait(is_reached):

@@ -50,6 +50,8 @@ def parse_arguments() -> argparse.Namespace:
     add("--setup", default="", help="override what the seed draws: 'standby=5m start=cluster'")
     add("--step", action="append", default=[], help="take this step instead of drawing any; can be repeated")
     add("--keep-going", action="store_true", help="after a violation, take the remaining steps in a new lab")
+    add("--ignore", type=int, nargs="+", default=[], choices=range(11, 19), metavar="RULE",
+        help="go on where possible if one of the rules 11 to 18 is broken, to see whether an old release breaks another")
     add("--replays", type=int, default=8, help="how many replays may shorten a failure")
     add("--patience", type=float, default=300, metavar="SECONDS", help="the deadline wherever the rules set none")
     add("--logs", type=Path, help="keep all logs in this folder; by default, a temporary one is kept after a failure")
@@ -78,7 +80,8 @@ def plans(args: argparse.Namespace) -> list[Plan]:
 
 def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.SimpleQueue) -> None:
     """Runs in a process of its own, and exits with 0 if the seed has passed."""
-    settings = Settings(args.fizz.resolve(), args.application, args.database, args.recipe, args.patience, args.seconds)
+    fizz = args.fizz.resolve()
+    settings = Settings(fizz, args.application, args.database, args.recipe, args.patience, args.seconds, args.ignore)
     folders = (args.logs / f"seed-{plan.seed}-lab-{number}" for number in itertools.count(1))
     replay = lambda plan: run_plan(plan, settings, next(folder for folder in folders if not folder.exists()))
     has_failed = False

@@ -68,7 +68,7 @@ def draw_plan(application: Application, seed: int, count: int, kinds: list[Kind]
     drawn = [draw_step(f"{seed} {index}", kinds, application.fault_share) for index in range(count)]
     if setup["start"] == "standalone" and drawn:
         drawn[min(seed % 3, count - 1)] = draw_step(f"{seed} init", [application.kinds["init"]], 0)
-    if count >= LONG_RUN_STEPS and application.kinds["rebuild"] in kinds:
+    if count >= LONG_RUN_STEPS and application.kinds.get("rebuild") in kinds:
         drawn.append(Step(draw_action(f"{seed} end", [application.kinds["rebuild"]])))
     return Plan(seed, setup, drawn)
 

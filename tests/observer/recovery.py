@@ -33,6 +33,16 @@ def recover(shop: Installation, is_complete: bool, follows_hints: bool) -> None:
     shop.truth.expect_page()
 
 
+def audit(shop: Installation) -> None:
+    shop.audit()
+    shop.once.audit()
+    # The operator has read the notices about other things than lost writes, too, and spreads replicas when asked to.
+    for problem in shop.cluster.problems():
+        for words in hinted_commands(problem["hint"]):
+            if words == ["rebalance"] or (words[:2] == ["alert", "ack"] and problem["kind"] != "writes_lost"):
+                shop.fizz.attempt(*words)
+
+
 def boot_all(shop: Installation) -> None:
     """Two faults at once may have got in each other's way."""
 

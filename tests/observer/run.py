@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from catalogue import Application
-from command_line import Refused, hinted_commands
+from command_line import Refused
 from dry_runs import DryRuns
 from installation import Installation
 from journal import Journal
@@ -19,7 +19,8 @@ from judge import Judge, Violation, stretched
 from lab import Lab
 from outages import Outage, measure
 from plan import Action, Plan, Step, assignments
-from recovery import recover
+from premises import Premises
+from recovery import audit, recover
 from strike import strike
 from table import Skipped
 
@@ -37,6 +38,7 @@ class Settings:
     patience_seconds: float
     # After this time, no step begins but the rebuild at the end of a long run.
     seconds_max: float
+    ignored_rules: list[int]
 
 
 @dataclass
@@ -54,7 +56,7 @@ class Outcome:
 def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
     logs.mkdir(parents=True)
     journal = Journal(logs / "observer.log", logs.name)
-    judge = Judge(settings.patience_seconds)
+    judge = Judge(settings.patience_seconds, settings.ignored_rules)
     lab = Lab(settings.fizz, journal)
     outcome = Outcome(plan.with_steps([]), journal.actions)
     deadline = time.monotonic() + settings.seconds_max
@@ -67,7 +69,8 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
         options = {"recipe": settings.recipe} if settings.recipe else {}
         shop = settings.application.installation(lab, judge, settings.engine, plan.setup, **options)
         dry_runs = DryRuns(shop)
-        shop.fizz.run_change = dry_runs.run
+        if isinstance(shop, Installation):
+            shop.fizz.run_change = dry_runs.run
         try:
             play(shop, plan, outcome, deadline, settings.application.reports_outages)
         except Violation as violation:
@@ -83,8 +86,7 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
                 journal.say(f"VIOLATION of {violation}")
                 outcome.violation = violation
         outcome.figures["dry runs compared"] = dry_runs.compared
-        outcome.figures["rows acknowledged"] = len(shop.customer.acknowledged)
-        outcome.figures["rows lost to announced failures"] = len(shop.ledger.lost)
+        outcome.figures.update(shop.figures())
     finally:
         signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTIONS)
         lab.keep_logs(logs)
@@ -94,13 +96,14 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
     return outcome
 
 
-def play(shop: Installation, plan: Plan, outcome: Outcome, deadline: float, reports_outages: bool) -> None:
+def play(shop: Premises, plan: Plan, outcome: Outcome, deadline: float, reports_outages: bool) -> None:
     shop.dice.seed(plan.seed)
     try:
         shop.install(plan.setup["start"] == "standalone")
     except Refused as refusal:
         raise Violation(5, f"the application can't be installed on fresh nodes: {refusal}") from None
-    audit(shop)
+    if isinstance(shop, Installation):
+        audit(shop)
     for number, step in enumerate(plan.steps, 1):
         is_final_rebuild = number == len(plan.steps) and step.action.kind.name == "rebuild"
         if deadline < time.monotonic() and outcome.plan.steps and not is_final_rebuild:
@@ -125,9 +128,10 @@ def play(shop: Installation, plan: Plan, outcome: Outcome, deadline: float, repo
             if is_measured:
                 outcome.outages.append(measure(step.action.kind.name, str(step), shop.customer, shop.journal.outage_began))
                 shop.journal.say(str(outcome.outages[-1]))
+    shop.conclude()
 
 
-def take_step(shop: Installation, step: Step, seed: int) -> Refused | None:
+def take_step(shop: Premises, step: Step, seed: int) -> Refused | None:
     require(shop, step.action)
     if step.fault and not is_possible(shop, step.fault):
         step = step.without_fault()
@@ -152,31 +156,23 @@ def take_step(shop: Installation, step: Step, seed: int) -> Refused | None:
             recover(shop, is_complete=False, follows_hints=False)
             audit(shop)
         raise
-    recover(shop, is_complete=refusal is None, follows_hints=dice.random() < 0.5)
-    audit(shop)
+    # An application without data in the cluster needs no repair, and its next step may begin in the middle of a rollout.
+    if isinstance(shop, Installation):
+        recover(shop, is_complete=refusal is None, follows_hints=dice.random() < 0.5)
+        audit(shop)
     return refusal
 
 
-def require(shop: Installation, action: Action) -> None:
+def require(shop: Premises, action: Action) -> None:
     if not is_possible(shop, action):
         raise Skipped(f"it needs {' and '.join(action.kind.needs)}")
 
 
-def is_possible(shop: Installation, action: Action) -> bool:
+def is_possible(shop: Premises, action: Action) -> bool:
     return all(shop.is_cluster if need == "cluster" else shop.fizz.has(need) for need in action.kind.needs)
 
 
-def audit(shop: Installation) -> None:
-    shop.audit()
-    shop.once.audit()
-    # The operator has read the notices about other things than lost writes, too, and spreads replicas when asked to.
-    for problem in shop.cluster.problems():
-        for words in hinted_commands(problem["hint"]):
-            if words == ["rebalance"] or (words[:2] == ["alert", "ack"] and problem["kind"] != "writes_lost"):
-                shop.fizz.attempt(*words)
-
-
-def has_starved_a_node(shop: Installation) -> bool:
+def has_starved_a_node(shop: Premises) -> bool:
     """Whether a node was declared dead on a busy machine, in a step that did nothing to the machines."""
     if stretched(1) == 1 or shop.journal.step_began < shop.lab.last_act:
         return False
@@ -185,6 +181,6 @@ def has_starved_a_node(shop: Installation) -> bool:
     return any(re.search(r"node\.state \w+ dead", text) for text in events)
 
 
-def keep_listings(shop: Installation, logs: Path) -> None:
+def keep_listings(shop: Premises, logs: Path) -> None:
     listings = [f"$ fizz {words}\n{shop.fizz.ask(*words.split()).text}" for words in LISTINGS]
     (logs / "listings.txt").write_text("\n".join(listings))

@@ -6,8 +6,8 @@ from functools import cached_property
 
 from command_line import Refused, Result
 from forge import Forge
-from installation import Installation, Version
 from judge import Violation
+from premises import Premises, Version
 
 # The nodes are still at work in these states.
 BUSY = ("preparing", "rolling_out", "retrying")
@@ -15,7 +15,7 @@ PROBLEMS = ("source_failing", "rollout_failed")
 
 
 class Source:
-    def __init__(self, shop: Installation) -> None:
+    def __init__(self, shop: Premises) -> None:
         self.shop = shop
         self.fizz = shop.fizz
         self.project = shop.project

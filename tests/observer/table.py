@@ -43,7 +43,9 @@ class Skipped(Exception):
 
 # One application's column, by the names of the kinds.
 Table = dict[str, Kind]
-TABLES: dict[str, Table] = {"shop": {}, "site": {}}
+TABLES: dict[str, Table] = {"shop": {}, "site": {}, "blog": {}}
+# The applications whose database runs in the cluster.
+WITH_DATA = ("shop", "site")
 
 
 def step(weight: float, **options: object) -> Callable:
@@ -64,11 +66,11 @@ def breakage(weight: float, **options: object) -> Callable:
 def declare(
     category: str, weight: float, on: str = "", needs: tuple[str, ...] = (), before: tuple[str, ...] = (), **choices: object
 ) -> Callable:
-    """The function serves all applications, unless `on` names one."""
+    """The function serves all applications with data, unless `on` names one application."""
 
     def register(function: Callable) -> Callable:
         name = function.__name__.replace("_", "-")
-        for application in [on] if on else TABLES:
+        for application in [on] if on else WITH_DATA:
             if name in TABLES[application]:
                 raise ValueError(f"`{name}` is declared twice for the {application}")
             own = {key: values[application] if isinstance(values, Each) else values for key, values in choices.items()}

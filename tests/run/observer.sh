@@ -3,6 +3,7 @@
 
 OBSERVE=(tests/observer/observe.py target/debug/fizz --replays 2)
 OBSERVE_SITE=("${OBSERVE[@]}" --application site)
+OBSERVE_BLOG=("${OBSERVE[@]}" --application blog)
 PLAIN_SITE=(--setup 'disks=own migration=job snapshot=no backups=manual')
 
 # The short seed drains the database's node, cuts the power of its next one, and undoes a failed migration with its data.
@@ -32,6 +33,19 @@ suite_deep_observer_machines() {
     tests "observer with another user" "${OBSERVE[@]}" --seeds 9865 --setup 'disks=own migration=plain' --step prune \
         --step reload-sysctls --step block-mesh-port --step wide-route --step damage-repository --step up \
         --step 'rollback-with-data migration=succeeds while crashing-service'
+}
+
+suite_deep_blog() {
+    tests "observer on the blog" "${OBSERVE_BLOG[@]}" --seeds 1 --setup migration=pre_deploy \
+        --step 'push schema=slow until=migrating' --step 'set-variable until=queued' --step 'push change=rename' \
+        --step push-unrelated --step 'push-twice schema=fails' --step 'up schema=slow change=mailer until=migrating' \
+        --step 'drain node=migration until=queued' --step 'rotate-secret until=queued' --step rebalance --step run \
+        --step 'update-image schema=quick' --step rollback --step stale-image --step 'rollback migrations=skip' \
+        --step deploy-while-stopped --step crash-late --step fail-repeatedly
+    local migration seed=1
+    for migration in pre_deploy pre_start dependency; do
+        tests "observer with $migration" "${OBSERVE_BLOG[@]}" --seeds $((++seed)) --setup "migration=$migration" --steps 12
+    done
 }
 
 suite_deep_site() {

@@ -21,7 +21,8 @@ PACKAGES=(
 DEEP_PACKAGES=(
     etcdctl:etcd-client patroni:patroni /usr/lib/python3/dist-packages/etcd:python3-etcd
     redis-server:redis-server redis-sentinel:redis-sentinel mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev
-    /usr/lib/python3/dist-packages/pip:python3-pip
+    /usr/lib/python3/dist-packages/pip:python3-pip /usr/lib/python3/dist-packages/flask:python3-flask
+    /usr/lib/python3/dist-packages/alembic:python3-alembic /usr/lib/python3/dist-packages/psycopg2:python3-psycopg2
 )
 
 # Parts of the names of the tests that can't run, because something that they need is missing.

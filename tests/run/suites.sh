@@ -14,7 +14,7 @@ SUITES_BESIDE=(
 SUITES_AFTER=(
     engines hook deep-podman deep-containerd deep-debian-13 deep-debian-unstable
     deep-like-buildx deep-like-compose-1 deep-like-compose-2 deep-moving-in deep-console
-    deep-site deep-site-recovery deep-site-recipe deep-site-archive deep-walkthrough-site deep-walkthrough-postgresql
+    deep-blog deep-site deep-site-recovery deep-site-recipe deep-site-archive deep-walkthrough-site deep-walkthrough-postgresql
 )
 
 # What the options ask for: `named` for the suites in $named_suites, or `ci`, `all` or `list`.
