@@ -166,7 +166,7 @@ class Logbook:
         process.ended = time.time()
         if process.role not in SERVERS:
             self.judge.report(11, f"{process} was interrupted after {process.ended - process.began:.0f} s")
-        if not process.has_crashed:
+        elif not process.has_crashed:
             self.judge.report(13, f"{process} was killed before it had finished its work")
 
 

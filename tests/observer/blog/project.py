@@ -137,6 +137,8 @@ def program(version: Version, name: str, file: str, *arguments: str) -> dict:
     return ({"build": "."} if version.image == "built" else {}) | {
         "image": version.image_name,
         "command": [PYTHON, f"/app/{file}", *arguments],
+        # The first process of a container ignores SIGTERM until it has a handler, and Python takes a while to set one.
+        "init": True,
         "environment": addresses | {"SERVICE": name, "EDITION": "${EDITION:-0}"},
         "volumes": MOUNTS,
         "secrets": ["token"],

@@ -6,7 +6,7 @@ import sys
 
 import log
 
-# The first process of a container would ignore the signal, and a short migration would then outlast it.
+# A `pre_start` step has no init process. It would ignore the signal, and a short migration would then outlast it.
 signal.signal(signal.SIGTERM, lambda *_: os._exit(143))
 log.begin("migration")
 
