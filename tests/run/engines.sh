@@ -85,7 +85,7 @@ suite_deep_debian_unstable() {
             runtime:: meshed::deep::website_update:: --skip runtime::images::
     done
     tests "newest builds" repeat_e2e unstable docker runtime::images:: stacks::builds:: stacks::pins:: \
-        delivery::deep::builds::
+        delivery::deep::builds:: delivery::build_secrets::a_source
 }
 
 suite_deep_like_buildx() {

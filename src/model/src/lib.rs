@@ -28,6 +28,7 @@ pub mod registry;
 mod released;
 mod schedule;
 mod secret;
+mod secret_texts;
 pub mod spec;
 pub mod url;
 
@@ -60,4 +61,5 @@ pub use project_rights::ProjectRights;
 pub use random::{Random, mix};
 pub use schedule::{Schedule, ScheduledTime, TimeZone};
 pub use secret::SecretScope;
+pub use secret_texts::SecretTexts;
 pub use time::{CLOCK_ERROR_MAX, Millis, MonotonicTime, Now, WallTime, days_since_epoch};

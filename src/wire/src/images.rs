@@ -147,6 +147,21 @@ impl Build {
     pub const CONTEXT_BYTES: &str = "FIZZ.context-bytes";
 }
 
+/// The secrets of a build. They are sent as JSON in the first file of the archive, which is no part of the context.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BuildSecrets {
+    /// The project. The build shares no cached command with the builds of other projects.
+    pub project: String,
+    /// The values, by the `id` of `RUN --mount=type=secret`.
+    pub values: BTreeMap<String, crate::SecretValue>,
+}
+
+impl BuildSecrets {
+    /// The path of the file in the archive.
+    pub const PATH: &str = ".fizz-build.secrets";
+}
+
 /// Progress of a pull, push or build. The stream has one JSON document per line; the last has `image` or `error`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Progress {

@@ -118,7 +118,7 @@ pub use http::{
     HttpRoute, HttpScheme, HttpTraffic, PathMatch, RouteTls,
 };
 pub use image_updates::{ImageFreshness, ImageStatus};
-pub use images::{Build, Image, LayerState, Progress, Pull, Push};
+pub use images::{Build, BuildSecrets, Image, LayerState, Progress, Pull, Push};
 pub use ingress::{
     DropReason, IngressCarrier, IngressPort, IngressReplica, IngressReplicaState, NodeIngress,
 };

@@ -1,6 +1,7 @@
 //! Projects that follow a Git repository, and services that follow a registry.
 
 mod basics;
+mod build_secrets;
 mod deep;
 mod image_updates;
 mod lab;

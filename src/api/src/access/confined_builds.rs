@@ -59,6 +59,7 @@ fn confine(app: &App, build: &mut wire::Build) -> ApiResult<BuildConfinement> {
     Ok(BuildConfinement {
         project: project.clone(),
         memory: app.build_memory,
+        secrets: BTreeMap::new(),
         resolve_image: Box::new(move |name| {
             let image = aliases.get(name).map_or(name, String::as_str);
             if owners.is_foreign_image(image, &project) {

@@ -15,14 +15,14 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use fizz_cluster::state::SecretPath;
 use fizz_model::{AccessRole, ClusterImage, ImageId, ProjectName, registry};
 use fizz_node::NodeView;
-use fizz_runtime::{BuildRequest, Credentials, Progress, RuntimeError};
+use fizz_runtime::{BuildConfinement, BuildRequest, Credentials, Progress, RuntimeError};
 use fizz_wire as wire;
-use futures_util::{Stream, future::BoxFuture, stream};
+use futures_util::{Stream, TryStreamExt, future::BoxFuture, stream};
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use utoipa::IntoParams;
 
-use super::nodes::require_this_node;
+use super::{build_secrets, nodes::require_this_node};
 use crate::{
     access::{
         confined_builds,
@@ -234,6 +234,10 @@ fn credentials(wire: wire::RegistryCredentials) -> Credentials {
 pub(super) struct BuildQuery {
     /// A `Build` as JSON.
     request: String,
+    /// The first file of the archive is `.fizz-build.secrets`, which is no part of the context. It is a JSON object with the
+    /// name of the `project`, and the `values` of the build's secrets by their ids.
+    #[serde(default)]
+    secrets: bool,
 }
 
 pub(super) async fn build(
@@ -262,6 +266,12 @@ pub(super) async fn build(
         header_credentials(&headers)?.into_iter().map(credentials).collect()
     };
     let permit = app.stream_permit()?;
+    let (secrets, context) = if query.secrets {
+        build_secrets::split(context).await?
+    } else {
+        (wire::BuildSecrets::default(), context)
+    };
+    let redact = build_secrets::redactor(&secrets);
     let runtime = app.backend.runtime.clone();
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
     let request = build_request(build);
@@ -274,12 +284,19 @@ pub(super) async fn build(
             }
             images.import(digest, &name, request.platform.as_deref(), progress.clone()).await?;
         }
+        let docker = |subject: &str| {
+            let why = || RuntimeError::Unsupported(format!("{subject} needs a node with Docker"));
+            runtime.docker_api().ok_or_else(why)
+        };
         if let Some(confinement) = confinement {
-            let why = "the right `build` needs a node with Docker";
-            let docker =
-                runtime.docker_api().ok_or_else(|| RuntimeError::Unsupported(why.to_owned()))?;
-            return docker
+            let confinement = BuildConfinement { secrets: secrets.values, ..confinement };
+            return docker("the right `build`")?
                 .build_confined(confinement, request, context, credentials, progress)
+                .await;
+        }
+        if !secrets.values.is_empty() {
+            return docker("`build.secrets`")?
+                .build_with_secrets(secrets, memory, request, context, credentials, progress)
                 .await;
         }
         match memory {
@@ -287,7 +304,7 @@ pub(super) async fn build(
             None => runtime.build(request, context, credentials, progress).await,
         }
     };
-    Ok(app.stream_lines(permit, progress_stream(Box::pin(task), steps)))
+    Ok(app.stream_lines(permit, progress_stream(Box::pin(task), steps).map_ok(redact)))
 }
 
 pub(super) async fn build_on_node(

@@ -9,6 +9,7 @@
 mod addresses;
 mod alerts;
 mod archive;
+mod build_secrets;
 mod certificates;
 mod channels;
 mod cluster;

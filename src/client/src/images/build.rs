@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fizz_model::spec::ServiceSpec;
+use fizz_wire::BuildSecrets;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use super::{
     build_context::ADDED_DOCKERFILE_PATH,
     build_request::{BuildFlags, BuildPlan, plan_build},
+    build_secrets::{self, BuildSecret},
     build_sources::{current_name, has_service_context, producer, used_images},
     buildx::{self, Builder},
     credentials,
@@ -19,6 +21,7 @@ use super::{
     image_catalog::{ImageCatalog, is_shared},
     node_images::find_image,
     proxies::DockerProxies,
+    source_builds,
 };
 use crate::{
     api::Client,
@@ -127,7 +130,14 @@ impl<'a> Builds<'a> {
             .build_of(name)
             .ok_or_else(|| Error::Failed(format!("service {name} has no `build:`")))?;
         let mut plan = plan_build(service, definition, flags)?;
-        let builder = select_buildx(client, service, definition, flags).await?.or(required);
+        plan.request.buildkit =
+            !std::env::var("DOCKER_BUILDKIT").is_ok_and(|value| FALSE.contains(&value.as_str()));
+        let builder = if project.is_source {
+            require_no_buildx(client, service, definition)?;
+            None
+        } else {
+            select_buildx(client, service, definition, &plan, flags).await?.or(required)
+        };
         let images = used_images(project, definition, &plan);
         // buildx finds only the images of this machine's engine, so it builds those of the project, too.
         let for_bases = builder.filter(|builder| *builder == Builder::Engine);
@@ -147,7 +157,8 @@ impl<'a> Builds<'a> {
             reference
         } else {
             plan.request.bases = self.cluster_images(images).await?;
-            build_on_node(client, service, plan, flags, on_event).await?
+            let secrets = build_secrets::of_build(project, definition)?;
+            build_on_node(client, service, plan, secrets, flags, on_event).await?
         };
         self.finished.push((service, id));
         Ok(())
@@ -177,15 +188,36 @@ impl<'a> Builds<'a> {
     }
 }
 
+/// Fails if the build of a source needs `docker buildx`, which no source has.
+fn require_no_buildx(
+    client: &Client,
+    service: &ServiceSpec,
+    definition: &Value,
+) -> Result<(), Error> {
+    match buildx::key_requiring_buildx(definition, service.container.platform.is_some()) {
+        Some(key @ buildx::CACHE_KEY) => client.warn(&source_builds::unusable_key(service, key)),
+        Some(key) => return Err(Error::Failed(source_builds::unusable_key(service, key))),
+        None => {}
+    }
+    Ok(())
+}
+
 /// The builder of `docker buildx`, if a build needs it.
 async fn select_buildx(
     client: &Client,
     service: &ServiceSpec,
     definition: &Value,
+    plan: &BuildPlan,
     flags: &BuildFlags,
 ) -> Result<Option<Builder>, Error> {
     let has_platform = service.container.platform.is_some();
-    let Some(key) = buildx::key_requiring_buildx(definition, has_platform) else { return Ok(None) };
+    let Some(key) = buildx::key_requiring_buildx(definition, has_platform) else {
+        let is_for_secrets = BuildSecret::all_of(definition).next().is_some()
+            && flags.node.is_none()
+            && !build_secrets::node_accepts(client, &plan.request).await?;
+        // Without buildx, the node either builds the image after all, or says why it can't.
+        return Ok(if is_for_secrets { Builder::find(definition).await } else { None });
+    };
     let why = match flags.node {
         Some(_) => "which builds on this machine; omit `--on`",
         None => match Builder::find(definition).await {
@@ -211,17 +243,21 @@ async fn build_on_node(
     client: &Client,
     service: &ServiceSpec,
     plan: BuildPlan,
+    secrets: Option<BuildSecrets>,
     flags: &BuildFlags,
     on_event: OnImageEvent<'_>,
 ) -> Result<String, Error> {
+    let node = flags.node.as_deref();
+    let has_secrets = secrets.is_some();
+    if has_secrets {
+        build_secrets::require_release(client, node).await?;
+    }
     let context = plan.open_context()?;
     let mut request = plan.request;
     request.dockerfile = Some(match &context.added_dockerfile {
         Some(_) => ADDED_DOCKERFILE_PATH.to_owned(),
         None => context.dockerfile.clone(),
     });
-    request.buildkit =
-        !std::env::var("DOCKER_BUILDKIT").is_ok_and(|value| FALSE.contains(&value.as_str()));
     if let Some(proxies) = DockerProxies::read(client) {
         proxies.add_to_build_args(&mut request.args);
     }
@@ -232,8 +268,8 @@ async fn build_on_node(
     for warning in warnings {
         client.warn(&warning);
     }
-    let node = flags.node.as_deref();
-    let mut lines = client.build_image(node, &request, context.stream()?, &credentials).await?;
+    let context = context.stream(secrets)?;
+    let mut lines = client.build_image(node, &request, context, has_secrets, &credentials).await?;
     let mut output_lines = VecDeque::new();
     while let Some(step) = lines.next().await? {
         if let Some(error) = step.error {

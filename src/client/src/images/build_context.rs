@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use fizz_compose::{recipe::Recipe, text};
-use fizz_wire::Build;
+use fizz_wire::{Build, BuildSecrets};
 use futures_util::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
@@ -148,9 +148,14 @@ impl BuildContext {
         Ok(Some(rules))
     }
 
-    /// The context as a tar stream. An error ends the stream.
-    pub(crate) fn stream(self) -> Result<RequestBody, Error> {
-        tar_stream(move |tar| self.write(tar))
+    /// The context as a tar stream, after the secrets of the build. An error ends the stream.
+    pub(crate) fn stream(self, secrets: Option<BuildSecrets>) -> Result<RequestBody, Error> {
+        tar_stream(move |tar| {
+            if let Some(secrets) = &secrets {
+                append_content(tar, BuildSecrets::PATH, &serde_json::to_vec(secrets)?)?;
+            }
+            self.write(tar)
+        })
     }
 
     pub(super) fn write(&self, tar: &mut tar::Builder<impl Write>) -> io::Result<()> {

@@ -1,4 +1,5 @@
-//! Builds that only `docker buildx` can do: with secrets, SSH, further contexts, exported caches or several platforms.
+//! Builds that only `docker buildx` can do: with SSH, further contexts, exported caches or several platforms, and with
+//! secrets that the node can't take.
 //!
 //! They run on this machine, which has the secrets and keys. The result is uploaded to the cluster's own image store as
 //! an archive.
@@ -8,21 +9,21 @@ use std::{
     process::{Command, Stdio},
 };
 
-use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 
 use super::{
     build_context::{ADDED_DOCKERFILE_PATH, Dockerfile},
     build_request::{BuildPlan, is_set, string_list},
+    build_secrets::BuildSecret,
     build_sources::additional_contexts,
     image_archive,
 };
 use crate::{api::Client, error::Error, project::Project};
 
 /// The keys of `build:` without which the image would differ, and that only buildx supports.
-const BUILDX_ONLY_KEYS: [&str; 6] =
-    ["additional_contexts", BUILDER_KEY, "entitlements", "privileged", "secrets", "ssh"];
+const BUILDX_ONLY_KEYS: [&str; 5] =
+    ["additional_contexts", BUILDER_KEY, "entitlements", "privileged", "ssh"];
 
 /// The key for the name of the builder. Only the command line sets it.
 const BUILDER_KEY: &str = "builder";
@@ -203,27 +204,14 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
 
 /// Passes the secrets of a build: files by their paths, others in variables. No value is in an argument.
 fn add_secrets(command: &mut Command, build: &Value, project: &Project) -> Result<(), Error> {
-    let secrets = build.get("secrets").and_then(Value::as_array).into_iter().flatten();
-    for (index, secret) in secrets.enumerate() {
-        let key = secret["source"].as_str().unwrap_or_default();
-        let id = csv_field("id", secret["target"].as_str().unwrap_or(key));
+    for (index, secret) in BuildSecret::all_of(build).enumerate() {
+        let key = secret.key;
+        let id = csv_field("id", secret.id);
         if let Some(file) = project.model["secrets"][key]["file"].as_str() {
             command.arg(format!("--secret={id},{}", csv_field("src", file)));
             continue;
         }
-        let Some(value) = project.secrets.get(key).and_then(|text| BASE64.decode(text).ok()) else {
-            return Err(Error::Failed(
-                match project.model["secrets"][key]["environment"].as_str() {
-                    Some(name) => format!(
-                        "secrets.{key}: the build needs the environment variable `{name}`; set it"
-                    ),
-                    None => format!(
-                        "build.secrets: `{key}` is external, and cluster secrets are never sent to this machine; define it \
-                     with `file` or `environment`"
-                    ),
-                },
-            ));
-        };
+        let value = secret.value(project)?;
         let value = fizz_io::platform::variable_value(value).ok_or_else(|| {
             Error::Failed(format!(
                 "build.secrets: `{key}` is not text, which Windows requires; encode it"
@@ -255,7 +243,7 @@ mod tests {
         let two_platforms = json!({"platforms": ["linux/amd64", "linux/arm64"]});
         for (build, has_platform, expected) in [
             (
-                &json!({"secrets": [], "platforms": ["linux/arm64"], "privileged": false}),
+                &json!({"secrets": [{"source": "npm"}], "platforms": ["linux/arm64"], "privileged": false}),
                 false,
                 None,
             ),

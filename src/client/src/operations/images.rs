@@ -60,12 +60,13 @@ impl Client {
         self.read_json(response).await
     }
 
-    /// Builds an image on a node, or on the daemon's own.
+    /// Builds an image on a node, or on the daemon's own. With `has_secrets`, the context begins with the build's secrets.
     pub(crate) async fn build_image(
         &self,
         node: Option<&str>,
         request: &wire::Build,
         context: RequestBody,
+        has_secrets: bool,
         credentials: &[wire::RegistryCredentials],
     ) -> Result<Lines<wire::Progress>, Error> {
         let json =
@@ -74,7 +75,8 @@ impl Client {
             Some(node) => Route::new(&["nodes", node, "images", "build"]),
             None => Route::new(&["images", "build"]),
         };
-        self.build(&route.with_param("request", json), context, credentials).await.map(Lines::new)
+        let route = route.with_param("request", json).with_flag("secrets", has_secrets);
+        self.build(&route, context, credentials).await.map(Lines::new)
     }
 
     /// Pulls an image. `request` is an encoded [`wire::Pull`].

@@ -101,6 +101,8 @@ pub struct Project {
     pub(crate) inactive: Vec<String>,
     /// The new names of built images, by the names that the files have.
     pub(crate) renamed_images: BTreeMap<String, String>,
+    /// Whether a node loads it from a source, so that no user's machine has variables or programs for its builds.
+    pub(crate) is_source: bool,
 }
 
 impl Project {
@@ -202,6 +204,7 @@ impl Project {
             ignored_with_mesh,
             ignored_without_mesh,
             renamed_images: BTreeMap::new(),
+            is_source: false,
             inactive: inactive_services,
         })
     }

@@ -23,6 +23,7 @@ const BUILD_KEYS: &[&str] = &[
     "no_cache",
     "platforms",
     "pull",
+    "secrets",
     "shm_size",
     "tags",
     "target",
@@ -155,6 +156,7 @@ mod tests {
     fn the_right_build_covers_only_keys_that_stay_in_the_project() {
         let build = Allowance { builds: true, data_directory: None };
         assert!(is_allowed(&build, json!({"build": {"context": ".", "network": "none"}})));
+        assert!(is_allowed(&build, json!({"build": {"secrets": [{"source": "npm"}]}})));
         for keys in [
             json!({"network": "host"}),
             json!({"network": "blog_default"}),

@@ -84,7 +84,11 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     ("services.*.build.entitlements", BUILD, BUILDX),
     ("services.*.build.platforms", BUILD, "two or more need `docker buildx` where `fizz` runs"),
     ("services.*.build.privileged", BUILD, BUILDX),
-    ("services.*.build.secrets", BUILD, BUILDX),
+    (
+        "services.*.build.secrets",
+        BUILD,
+        "needs Docker on the node, or `docker buildx` where `fizz` runs; a secret can't be `external`",
+    ),
     ("services.*.build.secrets[].gid", BUILD, BUILD_SECRET_OWNER),
     ("services.*.build.secrets[].mode", BUILD, BUILD_SECRET_OWNER),
     ("services.*.build.secrets[].uid", BUILD, BUILD_SECRET_OWNER),

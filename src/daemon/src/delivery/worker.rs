@@ -24,7 +24,7 @@ use fizz_client::{
     images::{
         build_inputs::build_inputs,
         event::{Direction, ImageEvent},
-        own_names,
+        own_names, source_builds,
     },
     project::{MountRules, MountedFiles, StandIn},
 };
@@ -164,6 +164,7 @@ fn load(job: &Job, files: &DecryptingFiles) -> Result<Loaded, Error> {
         }
         error
     })?;
+    source_builds::admit(&mut project, job.is_trusted)?;
     files.refuse_configs(&project.spec).map_err(Error::Failed)?;
     let sealed = SealedValues::new(&job.variables, files.variables());
     sealed.move_to_secrets(&mut project.model, &mut project.secrets);

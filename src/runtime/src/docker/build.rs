@@ -3,13 +3,14 @@
 use bollard::{models::BuildInfo, query_parameters::BuildImageOptions};
 use bytes::Bytes;
 use fizz_model::ImageId;
+use fizz_wire::BuildSecrets;
 use futures_util::{StreamExt, stream::BoxStream};
 use tokio::sync::mpsc;
 
 use super::{
     archive::capture_error,
     build_query::extra_query,
-    buildkit,
+    buildkit::{self, Secrets},
     connect::Engine,
     errors::{CallError, error_context},
     flavour::Flavour,
@@ -45,7 +46,17 @@ pub(super) async fn build(
     // Podman's builder supports most features of BuildKit.
     if request.buildkit && engine.flavour == Flavour::Docker {
         let Some(key) = buildkit::unsupported_key(engine, &request) else {
-            return buildkit::build(engine, &request, limit, context, credentials, reporter).await;
+            let secrets = Secrets::new();
+            return buildkit::build(
+                engine,
+                &request,
+                limit,
+                context,
+                credentials,
+                secrets,
+                reporter,
+            )
+            .await;
         };
         reporter.line(format!(
             "Using the classic builder, as this engine's BuildKit can't build with this `{key}`"
@@ -63,6 +74,26 @@ pub(super) async fn build(
     query.push_str(&options);
     let built = build_classic(engine, &request, query, context, credentials, reporter).await;
     built.map_err(|error| limit.explain(error))
+}
+
+pub(super) async fn build_with_secrets(
+    engine: &Engine,
+    mut request: BuildRequest,
+    limit: Option<BuildMemory>,
+    context: BoxStream<'static, Result<Bytes, std::io::Error>>,
+    credentials: Vec<Credentials>,
+    secrets: BuildSecrets,
+    progress: mpsc::Sender<Progress>,
+) -> Result<ImageId, RuntimeError> {
+    buildkit::require_secrets_support(engine, &request)?;
+    if request.privileged || !request.buildkit {
+        let why = "`build.secrets` needs BuildKit, without `privileged`; remove that key, and unset DOCKER_BUILDKIT";
+        return Err(RuntimeError::Unsupported(why.to_owned()));
+    }
+    // This differs from the scope of the project's confined builds, whose clients have fewer rights.
+    request.extra_hosts.insert(0, buildkit::cache_scope(&format!("trusted {}", secrets.project)));
+    let reporter = Reporter::new(progress);
+    buildkit::build(engine, &request, limit, context, credentials, secrets.values, reporter).await
 }
 
 /// The end of the query that limits each command of the classic builder. `None` if the engine would ignore it.

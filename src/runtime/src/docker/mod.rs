@@ -111,6 +111,32 @@ impl Docker {
         })
     }
 
+    /// Builds an image for a trusted client. Its commands can mount these secrets.
+    #[doc(hidden)]
+    pub fn build_with_secrets(
+        &self,
+        secrets: fizz_wire::BuildSecrets,
+        limit: Option<BuildMemory>,
+        request: BuildRequest,
+        context: BoxStream<'static, Result<Bytes, std::io::Error>>,
+        credentials: Vec<Credentials>,
+        progress: mpsc::Sender<Progress>,
+    ) -> Reply<'_, ImageId> {
+        Box::pin(async move {
+            let engine = self.connection.engine().await?;
+            build::build_with_secrets(
+                &engine,
+                request,
+                limit,
+                context,
+                credentials,
+                secrets,
+                progress,
+            )
+            .await
+        })
+    }
+
     /// Whether the engine is Docker or Podman.
     #[doc(hidden)]
     pub async fn flavour(&self) -> Result<Flavour, RuntimeError> {

@@ -17,6 +17,7 @@ use prost::Message;
 
 /// gRPC's status codes.
 const OK: &str = "0";
+const NOT_FOUND: &str = "5";
 const UNIMPLEMENTED: &str = "12";
 
 /// The length of a message's prefix: one byte for compression, and four for the message's length.
@@ -65,6 +66,11 @@ pub(super) fn reply(message: &impl Message) -> Response {
 /// A response with a stream of messages.
 pub(super) fn reply_all(messages: impl Stream<Item: Message> + Send + 'static) -> Response {
     response(OK, messages.map(|message| encode(&message)))
+}
+
+/// The response to a request for something that does not exist.
+pub(super) fn not_found() -> Response {
+    response(NOT_FOUND, stream::empty())
 }
 
 /// The response to an unknown method.

@@ -1,7 +1,7 @@
 //! Builds images with BuildKit, which is part of Docker since 18.09.
 //!
 //! The response is a stream of JSON documents, some of which contain BuildKit's own status messages. BuildKit requests the
-//! files and the credentials over a separate session.
+//! files, the secrets and the credentials over a separate session.
 
 pub(super) mod cache;
 mod cgroup;
@@ -14,10 +14,13 @@ mod session;
 mod trace;
 mod tunnel;
 
-use std::{io, sync::atomic::Ordering};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
-use fizz_model::{ImageId, url::percent_encode};
+use fizz_model::{ImageId, registry::Digest, url::percent_encode};
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
@@ -25,16 +28,18 @@ use futures_util::{
 use serde::Deserialize;
 use serde_json::Value;
 
+pub(super) use self::session::Secrets;
 use self::{
     cgroup::Cgroup,
     files::BuildFiles,
-    session::Session,
+    session::{Inputs, Session},
     trace::{Status, Trace},
 };
 use super::{
     build_query::extra_query,
     connect::{ApiVersion, Engine},
     errors::{CallError, error_context},
+    flavour::Flavour,
     http_client, images,
     podman::HOST_GATEWAY,
 };
@@ -59,12 +64,37 @@ pub(super) fn unsupported_key(engine: &Engine, request: &BuildRequest) -> Option
     keys.into_iter().find_map(|(key, is_unsupported)| is_unsupported.then_some(key))
 }
 
+/// Fails unless BuildKit can do a build that has secrets. Podman's API takes them only as files on the disk, in the context.
+pub(super) fn require_secrets_support(
+    engine: &Engine,
+    request: &BuildRequest,
+) -> Result<(), RuntimeError> {
+    let why = if engine.flavour != Flavour::Docker {
+        "Docker, and this node has Podman; build the image elsewhere and set `image`".to_owned()
+    } else if let Some(key) = unsupported_key(engine, request) {
+        format!("BuildKit, and that of this engine can't build with this `{key}`; remove the key")
+    } else {
+        return Ok(());
+    };
+    Err(RuntimeError::Unsupported(format!("`build.secrets` needs {why}")))
+}
+
+/// An extra host that keeps the cached commands of a scope, such as a project, apart from all others.
+///
+/// The result of a command depends on things that its cache key lacks, such as proxies, secrets and the ids of cache mounts. So a
+/// shared result could leak them, or bring one project's files into another's image. The key does have the names of hosts.
+pub(super) fn cache_scope(scope: &str) -> (String, String) {
+    let hash = Digest::of(scope.as_bytes()).hex();
+    (format!("{hash:.32}.cache.fizz.internal"), "127.0.0.1".to_owned())
+}
+
 pub(super) async fn build(
     engine: &Engine,
     request: &BuildRequest,
     limit: Option<BuildMemory>,
     context: BoxStream<'static, io::Result<Bytes>>,
     credentials: Vec<Credentials>,
+    secrets: Secrets,
     reporter: Reporter,
 ) -> Result<ImageId, RuntimeError> {
     let name = image_name(request);
@@ -74,24 +104,24 @@ pub(super) async fn build(
             operation: format!("read the context of image {name}"),
             why: error.to_string(),
         })?;
-    build_files(engine, request, limit, files, credentials, reporter).await
+    let inputs = Inputs { files: Arc::new(files), credentials, secrets };
+    build_inputs(engine, request, limit, inputs, reporter).await
 }
 
 fn image_name(request: &BuildRequest) -> String {
     request.tags.first().cloned().unwrap_or_else(|| "without a name".to_owned())
 }
 
-async fn build_files(
+async fn build_inputs(
     engine: &Engine,
     request: &BuildRequest,
     limit: Option<BuildMemory>,
-    files: BuildFiles,
-    credentials: Vec<Credentials>,
+    inputs: Inputs,
     reporter: Reporter,
 ) -> Result<ImageId, RuntimeError> {
     let name = image_name(request);
     let error_context = || error_context("build", "image", &name);
-    let session = Session::open(engine, &name, credentials, files).await;
+    let session = Session::open(engine, &name, inputs).await;
     let session = session.map_err(|error| engine.error(error, error_context()))?;
     engine.has_used_buildkit.store(true, Ordering::Relaxed);
     // With the containerd image store, a build deletes the image whose name it takes (moby/moby#48907). Tagging keeps that
@@ -103,6 +133,9 @@ async fn build_files(
         built = output.build(engine, &unnamed, &session_id, limit) => built,
         never = session.serve() => match never {},
     };
+    for line in output.trace.unfinished_lines() {
+        output.reporter.line(line);
+    }
     output.reporter.finish().await;
     let id = built.map_err(|error| {
         engine.note_unavailable(&error);

@@ -1,7 +1,9 @@
-//! The session by which BuildKit requests files, and the credentials of registries (`session/auth/auth.proto` in its
-//! repository), from the client of a build. Fizz opens the connection, but BuildKit is the gRPC client on it.
+//! The session by which BuildKit requests files, secrets, and the credentials of registries from the client of a build
+//! (`session/secrets/secrets.proto` and `session/auth/auth.proto` in its repository). Fizz opens the connection, but BuildKit
+//! is the gRPC client on it.
 
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, Mutex},
 };
@@ -9,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use fizz_io::lock;
 use fizz_model::registry::Digest;
+use fizz_wire::SecretValue;
 use hyper::{Request, body::Incoming, rt::Executor, server::conn::http2, service::service_fn};
 use hyper_util::rt::TokioIo;
 use prost::Message;
@@ -30,6 +33,9 @@ use crate::docker::{
 
 /// The method by which BuildKit requests credentials.
 const CREDENTIALS_METHOD: &str = "/moby.filesync.v1.Auth/Credentials";
+
+/// The method by which BuildKit requests a secret, when a command that mounts it starts.
+const SECRET_METHOD: &str = "/moby.buildkit.secrets.v1.Secrets/GetSecret";
 
 /// The method by which BuildKit checks every second whether the session is alive (gRPC's health checking protocol).
 const HEALTH_METHOD: &str = "/grpc.health.v1.Health/Check";
@@ -58,6 +64,20 @@ struct CredentialsResponse {
     secret: String,
 }
 
+/// A request for a secret.
+#[derive(Clone, PartialEq, Message)]
+struct SecretRequest {
+    #[prost(string, tag = "1")]
+    id: String,
+}
+
+/// The value of a secret.
+#[derive(Clone, PartialEq, Message)]
+struct SecretResponse {
+    #[prost(bytes = "vec", tag = "1")]
+    data: Vec<u8>,
+}
+
 /// The response to a health check.
 #[derive(Clone, PartialEq, Message)]
 struct HealthResponse {
@@ -65,13 +85,22 @@ struct HealthResponse {
     status: i32,
 }
 
+/// The values of a build's secrets, by their ids.
+pub(in crate::docker) type Secrets = BTreeMap<String, SecretValue>;
+
+/// What BuildKit can request.
+pub(super) struct Inputs {
+    pub(super) files: Arc<BuildFiles>,
+    pub(super) credentials: Vec<Credentials>,
+    pub(super) secrets: Secrets,
+}
+
 /// An open session.
 pub(super) struct Session<C> {
     /// The id by which a build names the session.
     pub(super) id: String,
     connection: C,
-    credentials: Vec<Credentials>,
-    files: BuildFiles,
+    inputs: Inputs,
 }
 
 impl Session<()> {
@@ -79,8 +108,7 @@ impl Session<()> {
     pub(super) async fn open(
         engine: &Engine,
         image: &str,
-        credentials: Vec<Credentials>,
-        files: BuildFiles,
+        inputs: Inputs,
     ) -> Result<Session<impl AsyncRead + AsyncWrite + Send + Unpin + use<>>, CallError> {
         let id = format!("{:016x}{:016x}", OsRng.next_u64(), OsRng.next_u64());
         let shared_key = Digest::of(image.as_bytes()).hex();
@@ -88,6 +116,7 @@ impl Session<()> {
             ("X-Docker-Expose-Session-Uuid", id.as_str()),
             ("X-Docker-Expose-Session-Name", "fizz"),
             ("X-Docker-Expose-Session-Grpc-Method", CREDENTIALS_METHOD),
+            ("X-Docker-Expose-Session-Grpc-Method", SECRET_METHOD),
             ("X-Docker-Expose-Session-Grpc-Method", file_sync::METHOD),
             ("X-Docker-Expose-Session-Sharedkey", shared_key.as_str()),
         ];
@@ -95,7 +124,7 @@ impl Session<()> {
         let connection = opened.unwrap_or_else(|_| {
             Err(CallError::Unavailable(format!("no response in {} s", QUERY_TIMEOUT.as_secs())))
         })?;
-        Ok(Session { id, connection, credentials, files })
+        Ok(Session { id, connection, inputs })
     }
 }
 
@@ -116,11 +145,8 @@ async fn connect(
 impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> Session<C> {
     /// Handles requests until this future is dropped. If the connection ends early, the build fails with an error, too.
     pub(super) async fn serve(self) -> Infallible {
-        let credentials = Arc::new(self.credentials);
-        let files = Arc::new(self.files);
-        let service = service_fn(move |request| {
-            handle_request(request, Arc::clone(&credentials), Arc::clone(&files))
-        });
+        let inputs = Arc::new(self.inputs);
+        let service = service_fn(move |request| handle_request(request, Arc::clone(&inputs)));
         let mut server = http2::Builder::new(RequestTasks::default());
         server.initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let result = server.serve_connection(TokioIo::new(self.connection), service).await;
@@ -143,20 +169,27 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestTasks {
 
 async fn handle_request(
     request: Request<Incoming>,
-    credentials: Arc<Vec<Credentials>>,
-    files: Arc<BuildFiles>,
+    inputs: Arc<Inputs>,
 ) -> Result<grpc::Response, Infallible> {
     let (head, body) = request.into_parts();
     let mut messages = grpc::Messages::new(body);
     Ok(match head.uri.path() {
-        file_sync::METHOD => file_sync::send(files, &head.headers, messages),
+        file_sync::METHOD => file_sync::send(Arc::clone(&inputs.files), &head.headers, messages),
         HEALTH_METHOD => {
             messages.next::<()>().await;
             grpc::reply(&HealthResponse { status: SERVING })
         }
         CREDENTIALS_METHOD => {
             let request: CredentialsRequest = messages.next().await.unwrap_or_default();
-            grpc::reply(&credentials_for(&request.host, &credentials))
+            grpc::reply(&credentials_for(&request.host, &inputs.credentials))
+        }
+        SECRET_METHOD => {
+            let request = messages.next::<SecretRequest>().await;
+            match request.and_then(|request| inputs.secrets.get(&request.id)) {
+                Some(value) => grpc::reply(&SecretResponse { data: value.0.to_vec() }),
+                // BuildKit then omits the mount, unless that is `required`.
+                None => grpc::not_found(),
+            }
         }
         // Without a token from here, BuildKit requests one from the registry itself, with these credentials.
         _ => {

@@ -8,7 +8,7 @@ mod instructions;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, io};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
 use fizz_model::{
@@ -18,7 +18,9 @@ use fizz_model::{
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
 
-use super::{build_files, files::BuildFiles, unsupported_key};
+use super::{
+    Secrets, build_inputs, cache_scope, files::BuildFiles, session::Inputs, unsupported_key,
+};
 use crate::{
     BuildMemory, BuildRequest, Credentials, Progress, RuntimeError,
     docker::{connect::Engine, errors::error_context, flavour::Flavour, images},
@@ -42,6 +44,8 @@ pub struct BuildConfinement {
     pub memory: Option<BuildMemory>,
     /// Decides which images it may use.
     pub resolve_image: Box<ResolveImage>,
+    /// The only secrets that it can mount.
+    pub secrets: Secrets,
 }
 
 pub(in crate::docker) async fn build(
@@ -52,6 +56,9 @@ pub(in crate::docker) async fn build(
     credentials: Vec<Credentials>,
     progress: mpsc::Sender<Progress>,
 ) -> Result<ImageId, RuntimeError> {
+    if !confinement.secrets.is_empty() {
+        super::require_secrets_support(engine, &request)?;
+    }
     if engine.flavour != Flavour::Docker {
         return Err(refused("it needs Docker, and this node has Podman".to_owned()));
     }
@@ -85,18 +92,10 @@ pub(in crate::docker) async fn build(
         admit_base(engine, image, alias).await?;
     }
     let mut request = BuildRequest { pull: false, ..request };
-    request.extra_hosts.insert(0, cache_scope(&confinement.project));
+    request.extra_hosts.insert(0, cache_scope(confinement.project.as_str()));
     let reporter = Reporter::new(progress);
-    build_files(engine, &request, confinement.memory, files, credentials, reporter).await
-}
-
-/// An extra host that keeps a project's cached commands apart from those of all others.
-///
-/// The result of a command depends on things that its cache key lacks, such as proxies, secrets and the ids of cache mounts. So a
-/// shared result could leak them, or bring one project's files into another's image. The key does have the names of hosts.
-fn cache_scope(project: &ProjectName) -> (String, String) {
-    let hash = Digest::of(project.as_str().as_bytes()).hex();
-    (format!("{hash:.32}.cache.fizz.internal"), "127.0.0.1".to_owned())
+    let inputs = Inputs { files: Arc::new(files), credentials, secrets: confinement.secrets };
+    build_inputs(engine, &request, confinement.memory, inputs, reporter).await
 }
 
 /// An option of a build that could reach the node or another project.
