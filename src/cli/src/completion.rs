@@ -210,9 +210,12 @@ impl Cursor {
     }
 
     /// The services of the deployed project. For commands about Compose files, and if the project is not deployed,
-    /// those of the files.
+    /// those of the files. `run` needs no files if `-p` names the project.
     async fn services(&self, client: &Client) -> BTreeSet<String> {
-        if !COMPOSE_FILE_COMMANDS.contains(&self.command.as_str())
+        let runs_deployed = self.command == "run"
+            && self.globals.project_name.is_some()
+            && self.globals.file.is_empty();
+        if (runs_deployed || !COMPOSE_FILE_COMMANDS.contains(&self.command.as_str()))
             && let Ok(project) = project::name(&self.globals.project_options())
             && let Ok(Some(deployment)) = client.deployment(&project).await
         {

@@ -98,16 +98,30 @@ impl Invocation {
         services: &[String],
         scale: BTreeMap<String, u32>,
     ) -> Result<Project, CliError> {
+        let project = self.load_quietly(services, scale)?;
+        self.show_warnings(&project);
+        Ok(project)
+    }
+
+    /// Loads the project's files without printing their warnings.
+    pub(super) fn load_quietly(
+        &self,
+        services: &[String],
+        scale: BTreeMap<String, u32>,
+    ) -> Result<Project, CliError> {
         let mut project = Project::load(&self.globals.project_options(), services, scale)?;
         if let Some((checkout, folder)) = &self.remote {
             // The default rules create no file sets.
             project.detach(&checkout.export, folder, &MountRules::default())?;
         }
+        Ok(project)
+    }
+
+    pub(super) fn show_warnings(&self, project: &Project) {
         let warnings = problem_lines(&project.warnings);
         if !warnings.is_empty() {
             self.output.note(&warnings);
         }
-        Ok(project)
     }
 
     /// Removes one thing after another, and prints its name. If the daemon refuses one, the others are still removed.

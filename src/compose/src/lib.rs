@@ -64,6 +64,6 @@ pub mod yaml;
 pub use check::{check, check_scaled};
 pub use confinement::check_confinement;
 pub use fizz_model::registry::is_proxy_image;
-pub use load::{LoadedProject, load, load_to_check};
+pub use load::{LoadedProject, load, load_to_check, project_name};
 pub use proxy_labels::{remove_derived_filters, remove_derived_routes};
 pub use request::{LoadOptions, LoadRequest};

@@ -76,6 +76,16 @@ pub fn load_to_check(request: &LoadRequest, files: &dyn Files) -> Result<LoadedP
     require_no_errors(loaded, problems)
 }
 
+/// The name of a project whose files can be parsed, whatever errors the rest of their content has.
+pub fn project_name(request: &LoadRequest, files: &dyn Files) -> Option<String> {
+    let mut reader = Reader::new(files, &request.options, &request.working_dir);
+    let project = project::find(request, &mut reader)?;
+    let files = read_files(&project, &mut reader)?;
+    let documents = files.iter().flat_map(|file| &file.documents);
+    let name = project::name(request, &project, documents, &mut reader.problems);
+    name.filter(|_| !reader.problems.has_errors())
+}
+
 /// The project, unless it is unreadable, and its problems.
 fn try_load(request: &LoadRequest, files: &dyn Files) -> (Option<LoadedProject>, Problems) {
     let mut reader = Reader::new(files, &request.options, &request.working_dir);

@@ -8,6 +8,7 @@ mod lab;
 mod project;
 mod registry;
 mod repository;
+mod run;
 
 /// Panics unless a text contains a part.
 #[track_caller]

@@ -453,6 +453,12 @@ pub fn name(options: &ProjectOptions) -> Result<String, Error> {
     }
 }
 
+/// The name of the project in Compose files that have errors, such as missing variables. `None` if they can't be parsed.
+#[must_use]
+pub fn name_despite_errors(options: &ProjectOptions) -> Option<String> {
+    fizz_compose::project_name(&load_request(options).ok()?, &LocalFiles::default())
+}
+
 /// Makes a project's name of a folder's name: in lower case, and without characters that are not allowed.
 #[must_use]
 pub fn normalize(folder: &str) -> String {

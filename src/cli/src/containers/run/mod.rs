@@ -1,40 +1,31 @@
 //! `fizz run`: runs a one-off container of a service, in addition to its replicas.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+mod args;
+mod missing;
+mod target;
 
-use clap::Args;
+use std::{collections::BTreeMap, time::Duration};
+
 use fizz_client::{
-    DeployOptions, Events, Project, Session, deploy,
-    images::{
-        image_catalog::ImageCatalog,
-        pull::{self, ImageOptions},
-    },
-    project,
-    wait::{
-        pending_reasons,
-        readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
-    },
+    Events, Session,
+    project::{self, Outline, no_such_service},
+    wait::pending_reasons,
 };
 use fizz_compose::{LoadRequest, files::MemoryFiles, json as tree_json, load};
-use fizz_model::spec::ServiceSpec;
-use fizz_wire::{Container, ContainerState, Deploy, Event, EventKind, RunOneOff, ServiceIntent};
+use fizz_wire::{Container, ContainerState, Event, EventKind, RunOneOff};
 use serde_json::{Value, json};
 
+pub(crate) use self::args::RunArgs;
+use self::{missing::deploy_missing, target::Target};
 use super::{
     attached::{AttachedStreams, SessionEnd, run_session},
     env_file,
     exec::resolve_variables,
 };
 use crate::{
-    deployment::{
-        plan,
-        watch::{self, ProjectWatcher},
-    },
+    deployment::watch,
     error::{CliError, exit_with},
-    images::{
-        image_progress::{self, Quiet},
-        pull::PullWhen,
-    },
+    images::pull::PullWhen,
     invocation::Invocation,
     output::{Output, terminal},
     projects::down,
@@ -46,109 +37,32 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `fizz run`.
-#[derive(Args, Clone, Debug, Default)]
-pub(crate) struct RunArgs {
-    /// Run container in background and print container ID
-    #[arg(short, long)]
-    pub(crate) detach: bool,
-    /// Automatically remove the container when it exits
-    #[arg(long)]
-    pub(crate) rm: bool,
-    /// Set environment variables
-    #[arg(short, long, value_name = "NAME=VALUE")]
-    pub(crate) env: Vec<String>,
-    /// Set environment variables from file
-    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
-    pub(crate) env_from_file: Vec<PathBuf>,
-    /// Add Linux capabilities
-    #[arg(long, value_name = "CAPABILITY")]
-    pub(crate) cap_add: Vec<String>,
-    /// Drop Linux capabilities
-    #[arg(long, value_name = "CAPABILITY")]
-    pub(crate) cap_drop: Vec<String>,
-    /// Run as specified username or uid
-    #[arg(short, long)]
-    pub(crate) user: Option<String>,
-    /// Working directory inside the container
-    #[arg(short, long)]
-    pub(crate) workdir: Option<String>,
-    /// Override the entrypoint of the image
-    #[arg(long)]
-    pub(crate) entrypoint: Option<String>,
-    /// Add or override a label
-    #[arg(short, long, value_name = "NAME=VALUE")]
-    pub(crate) label: Vec<String>,
-    /// Assign a name to the container
-    #[arg(long)]
-    pub(crate) name: Option<String>,
-    /// Don't start linked services
-    #[arg(long)]
-    pub(crate) no_deps: bool,
-    /// Publish a container's port(s) to the host
-    #[arg(short, long, value_name = "PORTS")]
-    pub(crate) publish: Vec<String>,
-    /// Run command with all service's ports enabled and mapped to the host
-    #[arg(short = 'P', long, conflicts_with = "publish")]
-    pub(crate) service_ports: bool,
-    /// Keep STDIN open even if not attached (always on; accepted for compatibility)
-    #[arg(short, long, hide = true)]
-    pub(crate) interactive: bool,
-    /// Allocate a pseudo-TTY (on when standard output is a terminal; accepted for compatibility)
-    #[arg(short, long, hide = true, overrides_with = "no_tty")]
-    pub(crate) tty: bool,
-    /// Disable pseudo-TTY allocation
-    #[arg(short = 'T', long = "no-tty", visible_alias = "no-TTY")]
-    pub(crate) no_tty: bool,
-    /// Use the service's network aliases in the networks the container connects to
-    #[arg(long)]
-    pub(crate) use_aliases: bool,
-    /// Bind mount a volume
-    #[arg(short, long, value_name = "VOLUME")]
-    pub(crate) volume: Vec<String>,
-    /// Build image before starting container
-    #[arg(long)]
-    pub(crate) build: bool,
-    /// Pull image before running
-    #[arg(long, value_name = "POLICY")]
-    pub(crate) pull: Option<PullWhen>,
-    /// Pull without printing progress information
-    #[arg(long)]
-    pub(crate) quiet_pull: bool,
-    /// Suppress the build output
-    #[arg(long)]
-    pub(crate) quiet_build: bool,
-    /// Print no progress of pulls and builds
-    #[arg(short, long)]
-    pub(crate) quiet: bool,
-    /// Remove containers for services not defined in the Compose file
-    #[arg(long)]
-    pub(crate) remove_orphans: bool,
-    /// The service
-    pub(crate) service: String,
-    /// The command and its arguments
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub(crate) command: Vec<String>,
-}
-
-/// `fizz run`.
 pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), CliError> {
-    let service_names = [args.service.clone()];
-    let project = invocation.load_project(&service_names)?;
-    project.service(&args.service)?;
+    let target = Target::find(invocation, &args).await?;
     let tty = !args.no_tty && !args.detach && terminal::is_interactive();
-    let request = run_request(&args, &project, tty, &invocation.output)?;
+    let request = run_request(&args, tty, &invocation.output)?;
     if args.remove_orphans {
-        down::remove_orphans(invocation).await?;
+        remove_orphans(invocation, &args.service).await?;
     }
-    let is_deployed = deploy_missing(invocation, &project, &args).await?;
-    if !is_deployed {
+    let was_deployed = target.is_deployed(&args.service);
+    if was_deployed && (args.build || args.pull == Some(PullWhen::Always)) {
+        invocation.output.warn(&format!(
+            "service {0} is deployed, so the container runs its deployed image; to deploy another one, pass --build or \
+             --pull to `fizz up {0}`",
+            args.service
+        ));
+    }
+    if let Target::Files { project, missing } = &target {
+        deploy_missing(invocation, project, missing, &args).await?;
+    }
+    if invocation.is_dry_run() && !was_deployed {
         return Ok(());
     }
-    let mut events = invocation.client.events(Some(&project.name), None);
+    let mut events = invocation.client.events(Some(target.project_name()), None);
     if args.detach {
         events.connect().await?;
     }
-    let change = invocation.client.run_one_off(&project.name, &args.service, &request);
+    let change = invocation.client.run_one_off(target.project_name(), &args.service, &request);
     let Some(created) = invocation.perform(change).await? else {
         return Ok(());
     };
@@ -174,6 +88,22 @@ pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), Cl
             Ok(())
         }
     }
+}
+
+/// Removes the deployed services that the Compose files lack. It fails if `service` is one of them.
+async fn remove_orphans(invocation: &Invocation, service: &str) -> Result<(), CliError> {
+    let outline = match Outline::load(&invocation.globals.project_options(), true) {
+        Err(CliError::NoComposeFile(_)) => {
+            let why =
+                "--remove-orphans needs the project's Compose files; omit it, or name them with -f";
+            return Err(CliError::Usage(why.to_owned()));
+        }
+        outline => outline?,
+    };
+    if !outline.services.contains_key(service) {
+        return Err(no_such_service(service, outline.services.keys().map(String::as_str)));
+    }
+    down::remove_orphans(invocation).await
 }
 
 /// Waits until the container runtime has created a container, and returns the runtime's id for it.
@@ -287,13 +217,8 @@ async fn end_container(invocation: &Invocation, id: &str, remove: bool) -> Resul
 }
 
 /// The request for the container that the options describe.
-fn run_request(
-    args: &RunArgs,
-    project: &Project,
-    tty: bool,
-    output: &Output,
-) -> Result<RunOneOff, CliError> {
-    let (publish, volumes) = long_syntax(&args.publish, &args.volume, &project.model)?;
+fn run_request(args: &RunArgs, tty: bool, output: &Output) -> Result<RunOneOff, CliError> {
+    let (publish, volumes) = long_syntax(&args.publish, &args.volume)?;
     Ok(RunOneOff {
         command: args.command.clone(),
         entrypoint: args.entrypoint.as_deref().map(split_words).transpose()?,
@@ -325,122 +250,11 @@ fn parse_label(text: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
 }
 
-/// Prepares the images of the service and its dependencies. Then it deploys those that are not deployed yet: the
-/// dependencies with all replicas, and the service itself without replicas. Returns whether the service is deployed
-/// afterwards, which it may not be in a dry run.
-async fn deploy_missing(
-    invocation: &Invocation,
-    project: &Project,
-    args: &RunArgs,
-) -> Result<bool, CliError> {
-    let service_names = [args.service.clone()];
-    let deployment = invocation.client.deployment(&project.name).await?;
-    let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
-    // With `--no-deps`, its init containers do not run either.
-    let needed = if args.no_deps {
-        vec![project.service(&args.service)?]
-    } else {
-        project.with_dependencies(&service_names)?
-    };
-    let client = &invocation.client;
-    let credentials = pull::credentials_for(client, &needed).await?;
-    let options =
-        ImageOptions { pull: args.pull.map(Into::into), build: args.build, no_build: false };
-    let catalog = ImageCatalog::read(client, &needed).await?;
-    let sources = pull::ImageSources { credentials: &credentials, catalog: &catalog };
-    let images = if invocation.is_dry_run() {
-        BTreeMap::new()
-    } else {
-        let quiet = Quiet {
-            transfers: args.quiet_pull || args.quiet,
-            builds: args.quiet_build || args.quiet,
-        };
-        let on_event = image_progress::show(&watch.display, invocation.output, quiet);
-        pull::prepare(client, project, &needed, &options, sources, &on_event).await?
-    };
-    watch.display.finish();
-    // Services that are deployed already keep their definitions and numbers of replicas.
-    let names = needed.iter().map(|service| service.name.to_string());
-    let services: Vec<String> =
-        names.filter(|name| !is_deployed(deployment.as_ref(), name)).collect();
-    if services.is_empty() {
-        return Ok(true);
-    }
-    let options = DeployOptions { no_deps: true, no_recreate: true, ..DeployOptions::default() };
-    let mut request = Deploy { services: services.clone(), ..options.request(project) };
-    if services.contains(&args.service) {
-        request.scale.insert(args.service.clone(), 0);
-    }
-    request.images = images;
-    request.credentials = credentials;
-    let plan = deploy::plan_with_files(client, project, &mut request).await?;
-    project.check_errors(&plan.errors)?;
-    if let Some(rehearsal) = &invocation.rehearsal {
-        invocation.output.line(&plan::text(&plan, invocation.output.colour))?;
-        if !is_deployed(deployment.as_ref(), &args.service) {
-            rehearsal.add_step(format!("Fizz then runs {} once", args.service));
-        }
-        return Ok(is_deployed(deployment.as_ref(), &args.service));
-    }
-    let deployed = deploy::submit(client, &request).await?;
-    let filter: ServiceFilter =
-        services.into_iter().filter(|service| *service != args.service).collect();
-    wait_for_dependencies(&mut watch, &needed, &filter, deployed.event).await?;
-    Ok(true)
-}
-
-/// Whether a service is deployed. Its `intent` is its desired state: running, stopped or removed.
-fn is_deployed(deployment: Option<&fizz_wire::Deployment>, name: &str) -> bool {
-    deployment
-        .iter()
-        .flat_map(|deployment| &deployment.services)
-        .any(|service| service.name == name && service.intent != ServiceIntent::Remove)
-}
-
-/// Waits until the services of `filter` have started, and their init containers have completed.
-async fn wait_for_dependencies(
-    watch: &mut ProjectWatcher<'_>,
-    needed: &[&ServiceSpec],
-    filter: &ServiceFilter,
-    event: u64,
-) -> Result<(), CliError> {
-    if filter.is_empty() {
-        return Ok(());
-    }
-    watch.filter.clone_from(filter);
-    let init_containers = needed.iter().filter(|service| service.init_container_of().is_some());
-    let init_containers = init_containers.map(|service| service.name.to_string());
-    let init_containers: ServiceFilter =
-        init_containers.filter(|name| filter.contains(name)).collect();
-    watch
-        .wait_until(event, None, |snapshot| dependency_status(snapshot, &init_containers, filter))
-        .await?;
-    Ok(())
-}
-
-/// Whether the init containers are done, and then whether the services have started.
-fn dependency_status(
-    snapshot: &Snapshot,
-    init_containers: &ServiceFilter,
-    filter: &ServiceFilter,
-) -> ConditionStatus {
-    let init_status = if init_containers.is_empty() {
-        ConditionStatus::Done
-    } else {
-        readiness::ready(snapshot, init_containers)
-    };
-    match init_status {
-        ConditionStatus::Done => readiness::started(snapshot, filter),
-        status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
-    }
-}
-
 /// Converts the values of `-p` and `-v` to the long syntax. For this, they are loaded as part of a Compose file with
-/// one service, so the same rules apply.
+/// one service, so the same rules apply. The node checks that the project has the named volumes.
 fn long_syntax(
     publish: &[String],
     volumes: &[String],
-    model: &Value,
 ) -> Result<(Vec<Value>, Vec<Value>), CliError> {
     if publish.is_empty() && volumes.is_empty() {
         return Ok((Vec::new(), Vec::new()));
@@ -448,9 +262,8 @@ fn long_syntax(
     let working_dir =
         project::working_dir().map_err(CliError::io("can't find the working directory"))?;
     let path = working_dir.join("options.json");
-    let volume_definitions = model.get("volumes").cloned().unwrap_or_else(|| json!({}));
     let text = json!({
-        "name": "options", "volumes": volume_definitions,
+        "name": "options",
         "services": {"run": {"image": "x", "ports": publish, "volumes": volumes}},
     });
     let files = MemoryFiles([(path.clone(), text.to_string().into_bytes())].into());
@@ -516,10 +329,8 @@ mod tests {
 
     #[test]
     fn ports_and_volumes_follow_the_rules_of_compose_files() {
-        let model = json!({"volumes": {"data": {"name": "shop_data"}}});
         let (ports, volumes) =
-            long_syntax(&["8080:80/udp".into()], &["data:/d:ro".into(), "/etc:/e".into()], &model)
-                .unwrap();
+            long_syntax(&["8080:80/udp".into()], &["data:/d:ro".into(), "/etc:/e".into()]).unwrap();
         assert_eq!(ports[0]["target"], 80);
         assert_eq!(ports[0]["published"], "8080");
         assert_eq!(ports[0]["protocol"], "udp");
@@ -528,7 +339,7 @@ mod tests {
             (&json!("volume"), &json!(true))
         );
         assert_eq!((&volumes[1]["type"], &volumes[1]["source"]), (&json!("bind"), &json!("/etc")));
-        let error = long_syntax(&["80:http".into()], &[], &model).unwrap_err().to_string();
+        let error = long_syntax(&["80:http".into()], &[]).unwrap_err().to_string();
         assert!(error.contains("http"), "{error}");
     }
 }
