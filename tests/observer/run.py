@@ -182,5 +182,5 @@ def has_starved_a_node(shop: Premises) -> bool:
 
 
 def keep_listings(shop: Premises, logs: Path) -> None:
-    listings = [f"$ fizz {words}\n{shop.fizz.ask(*words.split()).text}" for words in LISTINGS]
+    listings = [f"$ fizz {words}\n{shop.fizz.ask('-p', shop.project, *words.split()).text}" for words in LISTINGS]
     (logs / "listings.txt").write_text("\n".join(listings))

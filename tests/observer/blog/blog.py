@@ -132,10 +132,11 @@ class Blog(Premises):
     def update_image(self, version: Version) -> Change:
         return self.rollouts.begin("image", version, self.prepare(version), "-p", PROJECT, "image", "outdated")
 
-    def roll_back(self, number: int, *options: str) -> Change:
+    def roll_back(self, number: int, *options: str, names_version: bool = True) -> Change:
         self.logbook.is_frozen = False
         known = self.history.newest()["version"]
-        return self.rollouts.begin("rollback", self.history.versions[number], known, "rollback", PROJECT, number, *options)
+        words = ("rollback", PROJECT, *([number] if names_version else []), *options)
+        return self.rollouts.begin("rollback", self.history.versions[number], known, *words)
 
     def runs_newest_files(self) -> bool:
         """Whether the last change was to the operator's newest files, and nothing is wrong with those."""

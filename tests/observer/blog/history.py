@@ -1,5 +1,6 @@
 """What `fizz history` says about the versions, and rules 14, 16 and 17 as far as they are about that."""
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -26,6 +27,8 @@ class Change:
     terminal: Terminal
     # Its number in the history.
     number: int = 0
+    # When the next change had its version.
+    superseded: float = math.inf
     # The secret's new value.
     token: str | None = None
     # The migrations that it was queued behind.
@@ -106,6 +109,7 @@ class History:
         if not (entry := self.entry(change.number)):
             return None
         runs = self.logbook.since(change.began, change.version.key, "migration")
+        runs = [run for run in runs if run.began < change.superseded]
         if not runs:
             return None
         output = self.output(change.number)

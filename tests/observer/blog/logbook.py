@@ -77,6 +77,9 @@ class Logbook:
     def has_served(self, key: Key) -> bool:
         return bool(self.since(0, key, "web"))
 
+    def has_migrated(self, key: Key) -> bool:
+        return any(it.status == 0 for it in self.since(0, key, "migration"))
+
     def is_calm(self) -> bool:
         return not self.living("migration") and not any(it.is_stopping for it in self.living(*SERVERS))
 
@@ -127,7 +130,8 @@ class Logbook:
             case "stopping":
                 self.lab.journal.log(f"{process} is told to stop")
                 process.is_stopping = True
-                self.expect_thawed(f"{process} was stopped")
+                if self.has_migrated(process.key):
+                    self.expect_thawed(f"{process} was stopped")
             case "end":
                 process.status, process.line, process.ended = line["status"], line.get("line", ""), time.time()
                 self.lab.journal.log(f"{process} ends with {process.status}", process.line)
@@ -145,7 +149,7 @@ class Logbook:
             if process.key in self.skipped:
                 self.judge.report(11, f"{process} has begun, although a newer version took its place in the queue")
         elif process.role in SERVERS and not self.is_addition(process):
-            if not any(it.status == 0 for it in self.since(0, process.key, "migration")):
+            if not self.has_migrated(process.key):
                 self.judge.report(12, f"{process} has started, and no migration of that release has completed")
             self.expect_thawed(f"{process} has started")
         if process.role == "web" and (webs := self.living("web")):

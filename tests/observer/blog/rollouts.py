@@ -84,6 +84,8 @@ class Rollouts:
 
     def enqueue(self, change: Change) -> None:
         previous = self.last
+        if previous:
+            previous.superseded = time.time()
         self.last = change
         self.changes.append(change)
         if not change.behind or change.way == "rotation" or "--skip-migrations" in change.terminal.words:
