@@ -25,6 +25,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("x-fizz", "auto_update") => json!({"track": "digest"}),
         ("x-fizz", "cron") => json!({"schedule": "@daily"}),
         ("x-fizz", "engine_networks") => json!(["n"]),
+        ("x-fizz", "error_page") => json!("n"),
         ("x-fizz", "group") => json!("db"),
         ("x-fizz", "monitor") => json!({"test": "check"}),
         ("x-fizz", "partition") => json!("singleton"),

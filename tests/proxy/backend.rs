@@ -97,6 +97,7 @@ async fn respond(request: Request<Incoming>, port: u16) -> io::Result<Response<B
             let response = response.status(101).header("connection", "upgrade");
             response.header("upgrade", "websocket").body(full(""))
         }
+        "/unavailable" => response.status(503).body(full("the application's own")),
         "/hang" => std::future::pending().await,
         "/close" => return Err(io::ErrorKind::ConnectionAborted.into()),
         "/auth" if has_session => {

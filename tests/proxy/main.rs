@@ -8,6 +8,7 @@ mod corpus;
 mod fixture;
 
 mod backends;
+mod error_pages;
 mod filters;
 mod lifecycle;
 mod requests;

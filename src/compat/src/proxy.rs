@@ -1,4 +1,4 @@
-//! The HTTP proxy's routes without the versions of their services, and the supervisor that takes them.
+//! The HTTP proxy's routes without the versions and the error pages of their services, and the supervisor that takes them.
 
 use std::{collections::BTreeMap, io, path::PathBuf};
 
@@ -28,6 +28,7 @@ impl Routes {
             proxy_protocol: self.proxy_protocol,
             health_path: self.health_path,
             dead_ranges: self.dead_ranges,
+            error_pages: vec![],
         }
     }
 }
@@ -106,6 +107,7 @@ impl Route {
             without_backend: self.without_backend,
             without_auth_backend: self.without_auth_backend,
             versions: vec![],
+            error_page: None,
         }
     }
 }

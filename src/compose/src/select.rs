@@ -10,7 +10,7 @@ use super::{
     suggest,
     tree::{Map, Node, Path, Position},
     tree_query,
-    x_fizz::{backup, federation::import_nodes, http},
+    x_fizz::{backup, error_page, federation::import_nodes, http},
 };
 
 /// The criteria that select services.
@@ -175,6 +175,9 @@ fn drop_unused(root: &mut Node) {
         for resource in service.as_map().map(resource_references).unwrap_or_default() {
             used.entry(resource.section).or_default().insert(resource.name);
         }
+        used.entry("configs")
+            .or_default()
+            .extend(error_page::config_key(service).map(str::to_owned));
     }
     used.entry("secrets").or_default().extend(backup::secret_keys(root).map(str::to_owned));
     let of_imports = import_nodes(root).flat_map(|import| items(import.get("networks")));

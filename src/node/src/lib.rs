@@ -399,6 +399,7 @@ impl Node {
                 .iter()
                 .flat_map(|(_, parsed)| parsed.old_extensions())
                 .collect(),
+            old_resources: store.projects.iter().flat_map(|(_, it)| it.old_resources()).collect(),
         }
     }
 

@@ -35,6 +35,9 @@ pub struct NodeView {
     pub extensions: BTreeMap<ProjectName, Arc<ProjectExtension>>,
     /// The extensions of earlier templates that differ from the current ones, as containers of these may still run.
     pub old_extensions: BTreeMap<(ServiceKey, TemplateHash), Arc<ServiceExtension>>,
+    /// The services that keep configs or other resources of an earlier deployment, as after their own rollback. Each has a
+    /// project with those.
+    pub old_resources: BTreeMap<ServiceKey, Arc<ProjectSpec>>,
 }
 
 impl NodeView {
@@ -57,13 +60,22 @@ impl NodeView {
         }
     }
 
+    /// The content of a service's `x-fizz.error_page`.
+    #[must_use]
+    pub fn error_page(&self, key: &ServiceKey) -> Option<&[u8]> {
+        let config = self.extensions.get(&key.project)?.of(&key.service).error_page.as_ref()?;
+        let project = self.old_resources.get(key).or_else(|| self.projects.get(&key.project))?;
+        project.configs.get(config)?.content.as_deref()
+    }
+
     /// Whether another view has the same topology, the same states of members, services and the runtime, and the same
     /// work in progress. Tasks that wait for a new view wait for one of these.
     #[must_use]
     pub fn has_same_decisions(&self, other: &Self) -> bool {
         // All fields are named, so that a new one can't be forgotten. The reasons are read only when they are needed, and the
-        // extensions change only together with the projects or the state.
-        let Self { base, missing_replicas: _, extensions: _, old_extensions: _ } = self;
+        // extensions and resources change only together with the projects or the state.
+        let Self { base, missing_replicas: _, extensions: _, old_extensions: _, old_resources: _ } =
+            self;
         base.has_same_decisions(other)
     }
 }
@@ -76,6 +88,7 @@ impl From<BaseView> for NodeView {
             missing_replicas: BTreeMap::new(),
             extensions: BTreeMap::new(),
             old_extensions: BTreeMap::new(),
+            old_resources: BTreeMap::new(),
         }
     }
 }

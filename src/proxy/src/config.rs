@@ -53,6 +53,8 @@ pub struct Routes {
     pub health_path: Option<String>,
     /// The address ranges of the containers on dead nodes. When a range is added, the connections to it are closed.
     pub dead_ranges: Vec<String>,
+    /// The error pages of the routes, in HTML. Many routes may share one.
+    pub error_pages: Vec<String>,
 }
 
 /// A route with its backends. [`HttpRoute`] explains the fields that both types have.
@@ -99,6 +101,8 @@ pub struct Route {
     pub without_backend: WithoutBackend,
     /// The same for the service for forward authentication.
     pub without_auth_backend: WithoutBackend,
+    /// The index in [`Routes::error_pages`] of the response to requests that no backend accepts.
+    pub error_page: Option<usize>,
 }
 
 impl Route {

@@ -2,6 +2,7 @@
 //! nodes.
 
 mod dns_records;
+mod error_pages;
 mod orders;
 mod pebble;
 mod single_node;

@@ -10,6 +10,7 @@ mod admission;
 mod compose_checks;
 pub(crate) mod deployer;
 mod engine_networks;
+mod error_pages;
 mod existing_networks;
 mod existing_volumes;
 mod explanation;

@@ -11,8 +11,8 @@ use fizz_node::{
 use fizz_wire as wire;
 
 use super::{
-    engine_inventory::EngineInventory, engine_networks, generated_secrets, http_checks, moving_in,
-    placeholders, request::deploy_request,
+    engine_inventory::EngineInventory, engine_networks, error_pages, generated_secrets,
+    http_checks, moving_in, placeholders, request::deploy_request,
 };
 use crate::{
     access::{confinement::Trust, data_directory},
@@ -56,6 +56,7 @@ pub(super) async fn rewrite(
         Provenance::remove_forged(&mut request.model, running);
     }
     pin_secret_versions(state, &project, &mut request.model, &request.secrets);
+    error_pages::add_digests(&mut request.model);
     let mut warnings = vec![];
     warnings.extend(http_checks::leave_out_derived_routes(state, &mut request.model));
     warnings.extend(placeholders::enable(state, &mut request));

@@ -44,7 +44,7 @@ impl<'a> DeclaredNames<'a> {
     }
 
     /// Whether values can be missing because of errors that are already reported.
-    pub(super) fn is_partial(&self) -> bool {
+    pub(crate) fn is_partial(&self) -> bool {
         self.mode == DecodeMode::Partial
     }
 

@@ -101,11 +101,12 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ExtendedProject> {
         services,
         name,
     };
+    let extension = ProjectExtension { services: extensions };
     if mode == DecodeMode::Complete {
         x_fizz::http::check_project(root, &project);
+        x_fizz::error_page::check_project(root, &project, &extension);
         x_fizz::group::check_project(root, &project);
     }
-    let extension = ProjectExtension { services: extensions };
     Some(ExtendedProject { base: Arc::new(project), extension: Arc::new(extension) })
 }
 

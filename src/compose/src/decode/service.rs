@@ -27,7 +27,7 @@ pub(super) fn decode(
     let has_build = cursor.key("build").is_set();
     let mut container = container::decode(cursor, names);
     container.image = image(cursor, names, &name, container.image);
-    let extension = extension(cursor, &container);
+    let extension = extension(cursor, names, &container);
     extension.mark_for_released_methods(&mut container);
     let fizz_settings = x_fizz::service(cursor, names, &name);
     let mut deploy = deploy::decode(cursor);
@@ -92,13 +92,18 @@ pub(super) fn decode(
 }
 
 /// Decodes the keys that have no field in the service's spec.
-fn extension(service: &Cursor<'_>, container: &ContainerSpec) -> ServiceExtension {
+fn extension(
+    service: &Cursor<'_>,
+    names: &DeclaredNames<'_>,
+    container: &ContainerSpec,
+) -> ServiceExtension {
     let settings = service.key("x-fizz");
     ServiceExtension {
         engine_networks: x_fizz::engine_networks::decode(
             &settings.key("engine_networks"),
             container,
         ),
+        error_page: x_fizz::error_page::decode(&settings, names),
         monitor: x_fizz::monitor::decode(&settings),
     }
 }

@@ -282,6 +282,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("services.*.x-fizz.cron", CONFINED),
     ("services.*.x-fizz.disposable", CONFINED),
     ("services.*.x-fizz.engine_networks", ENGINE_NETWORKS),
+    ("services.*.x-fizz.error_page", CONFINED),
     ("services.*.x-fizz.group", CONFINED),
     ("services.*.x-fizz.health", CONFINED),
     ("services.*.x-fizz.http", CONFINED),

@@ -8,6 +8,7 @@ mod auto_update;
 pub(super) mod backup;
 pub(super) mod checks;
 pub(super) mod engine_networks;
+pub(super) mod error_page;
 pub(super) mod federation;
 pub(super) mod group;
 pub(super) mod http;
@@ -81,11 +82,12 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 17] = [
+pub(super) const KEYS: [&str; 18] = [
     "auto_update",
     "cron",
     "disposable",
     "engine_networks",
+    "error_page",
     "export",
     "group",
     "health",

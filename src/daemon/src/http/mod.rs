@@ -4,6 +4,7 @@
 //! It is level-triggered. A proxy runs only while there are routes, and keeps serving while no daemon runs.
 
 pub(crate) mod console;
+mod error_pages;
 mod loopback;
 mod listeners;
 mod routes;

@@ -17,6 +17,7 @@ use fizz_model::{
 use fizz_node::{NodeView, TopologyChange, sources::webhook_path};
 use fizz_proxy::{Backend, Route, Routes, Version, WithoutBackend};
 
+use super::error_pages::ErrorPages;
 use crate::config::HttpSettings;
 
 /// Stands for webhooks where routes name a service.
@@ -44,16 +45,22 @@ pub(super) fn desired(
     let backends =
         HttpBackends::new(view.me, &view.state, &view.old_specs_with_routes, mesh.as_ref());
     let imports = view.import_routes();
-    let routes = deployed.iter().map(|it| route(it, imports.get(&it.service), &backends, view));
+    let mut routes = vec![];
+    let mut error_pages = ErrorPages::default();
+    for deployed in &deployed {
+        let error_page = view.error_page(&deployed.service).and_then(|page| error_pages.add(page));
+        let import = imports.get(&deployed.service);
+        routes.push(Route { error_page, ..route(deployed, import, &backends, view) });
+    }
+    routes.extend(console_host.map(|host| console_route(host, console_address)));
     Routes {
-        routes: routes
-            .chain(console_host.map(|host| console_route(host, console_address)))
-            .collect(),
+        routes,
         https_port: settings.redirect_port,
         trusted_proxies: settings.trusted_proxies.iter().map(ToString::to_string).collect(),
         proxy_protocol: settings.proxy_protocol,
         health_path: settings.health_path.clone(),
         dead_ranges: dead_ranges(view),
+        error_pages: error_pages.into_list(),
     }
 }
 

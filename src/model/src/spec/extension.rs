@@ -18,6 +18,8 @@ pub struct ServiceExtension {
     /// `x-fizz.engine_networks`: the keys of the external networks that its containers join in their node's container
     /// engine, in addition to the mesh.
     pub engine_networks: BTreeSet<String>,
+    /// `x-fizz.error_page`: the key of the config that the HTTP proxy serves while no replica can serve a request.
+    pub error_page: Option<String>,
     /// `x-fizz.monitor`.
     pub monitor: Option<Monitor>,
 }

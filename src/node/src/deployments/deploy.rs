@@ -23,7 +23,7 @@ use super::{
     decision::{NewDeployment, ServiceDecision, apply, changed_services, next_rollout, orphans},
     federation::{federation_errors, import_changes},
     http_routes::route_errors,
-    identity::{identity_errors, monitor_errors},
+    identity::{extension_errors, identity_errors},
     init::{self, obsolete_init_containers},
     live_settings::health_check_nonce,
     lookup::{dependents_by_job, refuse_during_removal},
@@ -105,7 +105,7 @@ pub(crate) fn deploy(
     let uses_mesh = current.as_ref().is_some_and(|deployment| deployment.overlay)
         || ((applies_all || current.is_none()) && can_use_mesh(store));
     let mut errors = deployment_errors(store, project, &selected, request, uses_mesh);
-    errors.extend(monitor_errors(store, project));
+    errors.extend(extension_errors(store, project));
     let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
     let mut decisions = decide_all(store, &model, &selected, request, uses_mesh, now)?;
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), uses_mesh);

@@ -1,4 +1,5 @@
-//! Whether the cluster can give the replicas of a deployment their placeholders, their roles and their monitors.
+//! Whether the cluster can give the replicas of a deployment their placeholders, their roles, their monitors and their
+//! error pages.
 
 use std::collections::BTreeSet;
 
@@ -40,6 +41,10 @@ pub const ENGINE_NETWORKS: Feature = Feature {
 /// `x-fizz.monitor`. An older node could not read the definition of the service.
 const MONITORS: Feature =
     Feature { name: "monitors", encoding_version: EncodingVersion(15), first_release: "0.6" };
+
+/// `x-fizz.error_page`. An older node could not read the definition of the service.
+const ERROR_PAGES: Feature =
+    Feature { name: "error pages", encoding_version: EncodingVersion(16), first_release: "0.7" };
 
 /// The reasons why a project cannot have its placeholders, primary checks, engine networks, file sets and image updates. `uses_mesh`: whether its networks will span
 /// the nodes.
@@ -88,14 +93,18 @@ pub(super) fn identity_errors(
     errors
 }
 
-/// The reasons why services cannot have their monitors.
-pub(super) fn monitor_errors(store: &Store, project: &ExtendedProject) -> Vec<FieldError> {
-    let Err(unsupported) = store.state.supports(MONITORS) else { return vec![] };
+/// The reasons why services cannot have their monitors and their error pages.
+pub(super) fn extension_errors(store: &Store, project: &ExtendedProject) -> Vec<FieldError> {
     let mut errors = vec![];
     for (name, extension) in &project.extension.services {
-        if extension.monitor.is_some() {
-            let path = ["services", name.as_str(), "x-fizz", "monitor"];
-            errors.push(FieldError::new(&path, unsupported.to_string()));
+        for (key, is_set, feature) in [
+            ("error_page", extension.error_page.is_some(), ERROR_PAGES),
+            ("monitor", extension.monitor.is_some(), MONITORS),
+        ] {
+            if is_set && let Err(unsupported) = store.state.supports(feature) {
+                let path = ["services", name.as_str(), "x-fizz", key];
+                errors.push(FieldError::new(&path, unsupported.to_string()));
+            }
         }
     }
     errors

@@ -77,7 +77,8 @@ fn section_mut<'a>(model: &'a mut Value, name: &str) -> Option<&'a mut Map<Strin
 /// The references in a service's definition to networks, volumes, configs and secrets of its project. Each is a section
 /// and a key in it.
 pub(crate) fn references(definition: &Value) -> impl Iterator<Item = (&'static str, &str)> {
-    SECTIONS.into_iter().flat_map(|section| {
+    let error_page = definition.pointer("/x-fizz/error_page").and_then(referenced_key);
+    let of_containers = SECTIONS.into_iter().flat_map(|section| {
         let names: Vec<&str> = match definition.get(section) {
             Some(Value::Object(map)) => map.keys().map(String::as_str).collect(),
             Some(Value::Array(list)) => list.iter().filter_map(referenced_key).collect(),
@@ -86,7 +87,8 @@ pub(crate) fn references(definition: &Value) -> impl Iterator<Item = (&'static s
             Some(_) | None => vec![],
         };
         names.into_iter().map(move |name| (section, name))
-    })
+    });
+    of_containers.chain(error_page.map(|key| ("configs", key)))
 }
 
 /// The key that an entry of a list refers to. The entry may have the short or the long form.

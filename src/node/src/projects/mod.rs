@@ -3,6 +3,7 @@
 
 pub(super) mod definition;
 mod definition_cache;
+mod disjoint_sets;
 pub(super) mod parsed_compose;
 pub(super) mod parsed_project;
 pub(super) mod placements;

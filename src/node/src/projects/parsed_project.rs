@@ -22,6 +22,7 @@ use fizz_scheduler::{self as scheduler, PlacementRules, ServiceRelations};
 use super::{
     definition,
     definition_cache::DefinitionCache,
+    disjoint_sets::DisjointSets,
     renames::{Rename, stored_renames},
 };
 
@@ -328,6 +329,19 @@ impl ParsedProject {
         })
     }
 
+    /// The services whose current template has configs, secrets, networks or volumes of an earlier deployment, each with
+    /// a project that has those.
+    pub(crate) fn old_resources(&self) -> impl Iterator<Item = (ServiceKey, Arc<ProjectSpec>)> {
+        self.other_templates.iter().filter_map(|((service, hash), other)| {
+            let current = self.inputs.templates.get(service)?;
+            if current.hash != *hash || current.old_resource_definitions.is_none() {
+                return None;
+            }
+            let key = ServiceKey { project: self.spec.name.clone(), service: service.clone() };
+            Some((key, Arc::clone(&other.project.base)))
+        })
+    }
+
     /// The services whose plan reads the containers of this one.
     pub(crate) fn readers_of(&self, service: &ServiceName) -> &[ServiceName] {
         self.readers.get(service).map_or(&[], Vec::as_slice)
@@ -426,54 +440,6 @@ fn other_templates(
             .insert(key, OtherTemplate { definition, old_resource_definitions, project });
     }
     other_templates
-}
-
-/// Disjoint sets of indices (union-find). Each entry is the index's parent in its set; a root is its own parent.
-struct DisjointSets(Vec<usize>);
-
-impl DisjointSets {
-    fn new(count: usize) -> Self {
-        Self((0..count).collect())
-    }
-
-    /// The root of the set that an index is in.
-    fn find(&mut self, mut index: usize) -> usize {
-        while self.0[index] != index {
-            self.0[index] = self.0[self.0[index]];
-            index = self.0[index];
-        }
-        index
-    }
-
-    /// Merges the sets of two indices.
-    fn union(&mut self, a: usize, b: usize) {
-        let a = self.find(a);
-        let b = self.find(b);
-        self.0[a.max(b)] = a.min(b);
-    }
-
-    /// Whether an index shares its set with others.
-    fn has_others(&mut self, index: usize) -> bool {
-        let root = self.find(index);
-        (0..self.0.len()).any(|other| other != index && self.find(other) == root)
-    }
-
-    /// The services of each set, sorted. `services` has the services of each index.
-    fn into_groups<'a>(
-        mut self,
-        services: impl Iterator<Item = &'a [ServiceName]>,
-    ) -> Vec<Vec<ServiceName>> {
-        let mut by_root: BTreeMap<usize, Vec<ServiceName>> = BTreeMap::new();
-        for (index, services) in services.enumerate() {
-            by_root.entry(self.find(index)).or_default().extend_from_slice(services);
-        }
-        let mut groups: Vec<Vec<ServiceName>> = by_root.into_values().collect();
-        for services in &mut groups {
-            services.sort();
-        }
-        groups.sort();
-        groups
-    }
 }
 
 fn rules(

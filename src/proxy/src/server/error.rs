@@ -78,6 +78,11 @@ impl Error {
         }
     }
 
+    /// Whether no replica of the route's own service has accepted the request.
+    pub(super) fn is_outage(&self) -> bool {
+        matches!(self, Self::NoBackend | Self::Connect(_) | Self::Unreachable)
+    }
+
     /// Whether the backend's host has stopped acknowledging data.
     pub(super) fn is_silence(&self) -> bool {
         self.sources()

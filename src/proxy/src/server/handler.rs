@@ -169,7 +169,11 @@ impl Exchange {
         let accepts_gzip = filters.compress && compress::is_accepted(&head);
         let backend = &mut self.record.backend;
         let forward = Forward { server, downstream, route: &route, origin, host, path, backend };
-        let mut response = forward.run(head, body).await?;
+        let mut response = match forward.run(head, body).await {
+            Ok(response) => response,
+            Err(error) if error.is_outage() => return self.show_error_page(&route, error),
+            Err(error) => return Err(error),
+        };
         if filters.compress {
             let encoder = compress::begin(response.status(), response.headers_mut(), accepts_gzip);
             if let Content::Backend { gzip, .. } = response.body_mut() {
@@ -177,6 +181,13 @@ impl Exchange {
             }
         }
         Ok(response)
+    }
+
+    /// Responds with the route's error page, if it has one. The log still gets the error.
+    fn show_error_page(&mut self, route: &Route, error: Error) -> Result<Response<Content>, Error> {
+        let Some(page) = self.server.router.load().error_page(route) else { return Err(error) };
+        self.record.error = Some(error.detail());
+        Ok(response::error_page(page))
     }
 }
 

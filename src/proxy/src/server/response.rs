@@ -10,7 +10,7 @@ use http_body_util::Full;
 use hyper::{
     Response, StatusCode,
     body::{Body, Frame, Incoming, SizeHint},
-    header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE},
+    header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 
 use super::{compress::Gzip, downstream::OpenRequest, error::Error, upstream::Lease};
@@ -45,6 +45,16 @@ pub(super) fn for_error(error: &Error) -> Response<Content> {
     } else if let Error::RateLimited(wait) = error {
         response.headers_mut().insert(RETRY_AFTER, (wait.as_secs() + 1).into());
     }
+    response
+}
+
+/// The page of a service that can't serve a request. No cache may show it after the service has returned.
+pub(super) fn error_page(html: Bytes) -> Response<Content> {
+    let mut response = Response::new(Content::Text(html.into()));
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }
 

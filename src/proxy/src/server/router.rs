@@ -3,6 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr, sync::Arc};
 
+use bytes::Bytes;
 use fizz_model::spec::BackendProtocol;
 
 use super::{
@@ -31,6 +32,7 @@ pub(super) struct Router {
     pub(super) trusted_proxies: Ranges,
     proxy_protocol: bool,
     pub(super) health_path: Option<String>,
+    error_pages: Vec<Bytes>,
 }
 
 impl Router {
@@ -40,6 +42,7 @@ impl Router {
             trusted_proxies: Ranges::parse(&config.trusted_proxies),
             proxy_protocol: config.proxy_protocol,
             health_path: config.health_path,
+            error_pages: config.error_pages.into_iter().map(Bytes::from).collect(),
             ..Self::default()
         };
         let mut routes: Vec<_> = config
@@ -149,6 +152,11 @@ impl Router {
             None => &self.any_host,
         };
         routes.iter().find(|other| route.is_continued_by(other))
+    }
+
+    /// The error page that a route from this or an earlier table has now.
+    pub(super) fn error_page(&self, route: &Route) -> Option<Bytes> {
+        self.error_pages.get(self.successor(route)?.error_page?).cloned()
     }
 
     /// Whether a route with HTTPS names exactly this host.

@@ -271,6 +271,22 @@ fn a_restart_ends_the_pause_of_a_whole_group() {
 }
 
 #[test]
+fn an_error_page_is_refused_until_all_nodes_can_read_it() {
+    let mut cluster = Cluster::new(2);
+    cluster.upgrade(0, EncodingVersion::NEWEST);
+    cluster.upgrade(1, EncodingVersion(15));
+    cluster.advance(20_000);
+    let web = json!({"image": "web", "x-fizz": {"error_page": "sorry"}});
+    let model =
+        json!({"name": "shop", "services": {"web": web}, "configs": {"sorry": {"content": "a"}}});
+    let refusal = cluster.refusal(0, deployment(model.clone()));
+    assert!(refusal.contains("error_page") && refusal.contains("0.7"), "{refusal}");
+    cluster.upgrade(1, EncodingVersion::NEWEST);
+    cluster.advance(20_000);
+    cluster.request(0, deployment(model));
+}
+
+#[test]
 fn a_monitor_is_refused_until_all_nodes_can_read_it() {
     let mut cluster = Cluster::new(2);
     cluster.upgrade(0, EncodingVersion::NEWEST);
