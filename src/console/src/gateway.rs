@@ -4,7 +4,10 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use fizz_io::http_client::ResponseBody;
-use fizz_wire::{frame, header::CONSOLE};
+use fizz_wire::{
+    frame,
+    header::{CONSOLE, DETACH, DETACH_BY_FRAME},
+};
 use futures_util::future::BoxFuture;
 use http_body_util::Full;
 use hyper::{Method, header};
@@ -67,7 +70,8 @@ impl Gateway<'_> {
         if call.is_session {
             request = request
                 .header(header::CONNECTION, "Upgrade")
-                .header(header::UPGRADE, frame::PROTOCOL);
+                .header(header::UPGRADE, frame::PROTOCOL)
+                .header(DETACH, DETACH_BY_FRAME);
         }
         let request = request.body(Full::new(call.body)).map_err(|_| Refusal::Malformed)?;
         self.api.send(request, browser).await.map_err(Refusal::Unreachable)

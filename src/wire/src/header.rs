@@ -11,6 +11,15 @@ pub const CONSOLE: &str = "fizz-console";
 /// [`super::RegistryCredentials`] in base64.
 pub const CREDENTIALS: &str = "fizz-credentials";
 
+/// With `exec`: how the client leaves a command with a terminal running. Without it, closing the connection does that.
+pub const DETACH: &str = "fizz-detach";
+
+/// The value of [`DETACH`] for a client that sends [`frame::DETACH`](super::frame::DETACH).
+pub const DETACH_BY_FRAME: &str = "frame";
+
+/// The value of [`DETACH`] between nodes: the forwarding node ends the stream in order if its client has detached.
+pub const DETACH_BY_END: &str = "end";
+
 /// Between nodes: the projects that the client may see, in the form of an access token's. Without it, all.
 pub const PROJECTS: &str = "fizz-projects";
 

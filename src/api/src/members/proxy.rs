@@ -31,6 +31,7 @@ use crate::{
     lookup,
     problem::{ApiError, ApiResult},
     server::connection::{AfterResponse, Peer},
+    streams::detach,
 };
 
 /// Headers that are not forwarded: those that concern a single connection (RFC 9110, section 7.6.1), and those that
@@ -50,6 +51,9 @@ const STRIPPED_HEADERS: [HeaderName; 10] = [
 
 /// How long both connections may take to be upgraded after the response.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The route whose sessions can have a terminal that is hung up.
+const EXEC_ROUTE: &str = "/v1/containers/{id}/exec";
 
 /// The node that must answer a request.
 struct ProxyTarget {
@@ -136,6 +140,12 @@ async fn forward(
         client_upgrade = Some(upgrade);
     }
     let after_response = parts.extensions.remove::<AfterResponse>();
+    let is_exec = parts.extensions.get::<MatchedPath>().is_some_and(|it| it.as_str() == EXEC_ROUTE);
+    let detaches_by_closing = is_exec && !parts.headers.contains_key(wire::header::DETACH);
+    if detaches_by_closing {
+        let by_end = HeaderValue::from_static(wire::header::DETACH_BY_END);
+        parts.headers.insert(wire::header::DETACH, by_end);
+    }
     let request = build_request(parts, &path, body, protocol);
     let request = request.map_err(|why| ApiError::Internal(why.to_string()))?;
     let stream = client::dial(app, node).await.map_err(unreachable)?;
@@ -158,6 +168,7 @@ async fn forward(
             response.into_body(),
             client_upgrade,
             node_upgrade,
+            detaches_by_closing,
         )));
         return Ok(switching);
     }
@@ -211,7 +222,12 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// Copies a session's bytes in both directions until both sides have closed, or the other node is lost.
-async fn copy_upgraded(mut connection: StreamingBody, client: OnUpgrade, node: OnUpgrade) {
+async fn copy_upgraded(
+    mut connection: StreamingBody,
+    client: OnUpgrade,
+    node: OnUpgrade,
+    detaches_by_closing: bool,
+) {
     let upgrades = async { tokio::join!(client, node) };
     let (client, node) = match timeout(UPGRADE_TIMEOUT, connection.wait_for(upgrades)).await {
         Ok(Ok((Ok(client), Ok(node)))) => (client, node),
@@ -223,8 +239,15 @@ async fn copy_upgraded(mut connection: StreamingBody, client: OnUpgrade, node: O
     };
     let mut client = TokioIo::new(client);
     let mut node = TokioIo::new(node);
-    match connection.wait_for(copy_bidirectional(&mut client, &mut node)).await {
-        Ok(Ok(_)) => {}
+    let copy = async {
+        if detaches_by_closing {
+            detach::forward(&mut client, &mut node).await
+        } else {
+            copy_bidirectional(&mut client, &mut node).await.map(drop)
+        }
+    };
+    match connection.wait_for(copy).await {
+        Ok(Ok(())) => {}
         Ok(Err(why)) => debug!(%why, "a session was interrupted"),
         Err(why) => debug!(why, "lost the connection to a session's node"),
     }

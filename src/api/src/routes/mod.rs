@@ -36,6 +36,7 @@ pub(crate) mod federation;
 pub(crate) mod firewall;
 mod grants;
 mod group_reverts;
+mod hang_up;
 pub(crate) mod history;
 mod http;
 mod images;

@@ -5,11 +5,12 @@
 //! process both write before they read.
 //!
 //! When the session of a command with a terminal ends, the terminal is hung up, unless the client has detached. The
-//! session holds a [`HangUpGuard`] for that, as it is simply dropped when its access token becomes invalid.
+//! session holds a [`HangUp`] for that, as it is simply dropped when its access token becomes invalid.
 
 use std::{sync::Arc, time::Duration};
 
 use axum::{
+    Extension,
     body::Body,
     extract::{FromRequestParts, State},
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, request::Parts},
@@ -36,15 +37,18 @@ use tokio_util::{codec::FramedRead, sync::CancellationToken};
 use tracing::debug;
 use utoipa::IntoParams;
 
-use super::containers::wait_for_exit;
+use super::{containers::wait_for_exit, hang_up::HangUp};
 use crate::{
     app::{App, StreamPermit},
     extract::{self, PathParams, QueryParams},
     lookup,
     problem::{ApiError, ApiResult},
     render,
-    server::connection::AfterResponse,
-    streams::frames::{ClientFrame, ClientFrames, encode},
+    server::connection::{AfterResponse, Peer},
+    streams::{
+        detach::{DetachBy, SessionEnd},
+        frames::{ClientFrame, ClientFrames, FrameError, encode},
+    },
 };
 
 /// How long a command waits for the end of a pause. A standby copy pauses containers for at most this long.
@@ -97,12 +101,15 @@ pub(super) fn switching_protocols() -> Response {
 pub(super) async fn exec(
     State(app): State<App>,
     PathParams(id): PathParams<String>,
+    Extension(peer): Extension<Peer>,
+    headers: HeaderMap,
     upgrade: Upgrade,
     extract::Json(exec): extract::Json<wire::Exec>,
 ) -> ApiResult<Response> {
     let Some(program) = exec.command.first().cloned() else {
         return Err(ApiError::Invalid(vec!["command: must not be empty".to_owned()]));
     };
+    let detach_by = DetachBy::of_request(&headers)?;
     let permit = app.stream_permit()?;
     let (record, id) = lookup::created_container(&app, &id)?;
     if !record.state.is_up() {
@@ -112,14 +119,16 @@ pub(super) async fn exec(
     let detach = exec.detach;
     let stdin = exec.stdin;
     let upgrade = if detach { None } else { Some(upgrade.require()?) };
-    let (terminal, hang_up) =
+    let (terminal, guard) =
         (exec.tty && !detach).then(|| Terminal::new(app.hang_ups.clone())).unzip();
+    let project = &record.service.project;
+    let hang_up = guard.clone().map(|guard| HangUp::new(&app, guard, peer, detach_by, project));
     let process = exec_after_pause(&app, &record, &id, exec_request(exec), terminal).await?;
     let Some((upgrade, after_response)) = upgrade else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
     let process = process.explaining_failed_start(program);
-    let exit_code = Box::pin(wait_for_command(process.exit_code, hang_up.clone()));
+    let exit_code = Box::pin(wait_for_command(process.exit_code, guard));
     let session = PendingSession { streams: process.session, stdin, exit_code, hang_up, permit };
     Ok(session.start(upgrade, &after_response, app.shutdown.clone()))
 }
@@ -249,7 +258,7 @@ struct PendingSession {
     stdin: bool,
     exit_code: ExitCode,
     /// Present for a command with a terminal. A container's main process is never hung up.
-    hang_up: Option<HangUpGuard>,
+    hang_up: Option<HangUp>,
     permit: StreamPermit,
 }
 
@@ -277,46 +286,53 @@ impl PendingSession {
         let (reader, mut writer) = tokio::io::split(io);
         let (error_sender, error_receiver) = oneshot::channel();
         let input = async {
-            let why = tokio::select! {
-                why = forward_input(reader, self.streams.input, self.stdin, self.hang_up.as_ref()) => why,
-                () = shutdown.cancelled() => Some(ApiError::DaemonStopping),
+            let result = tokio::select! {
+                result = forward_input(reader, self.streams.input, self.stdin) => result,
+                () = shutdown.cancelled() => Err(ApiError::DaemonStopping),
             };
-            // `forward_output` sends the error to the client. If the client has disconnected, there is none.
-            if let Some(why) = why {
-                let sent = error_sender.send(why);
-                drop(sent);
-                std::future::pending::<()>().await;
+            match result {
+                Ok(end) => end,
+                Err(why) => {
+                    // `forward_output` sends the error to the client.
+                    drop(error_sender.send(why));
+                    std::future::pending().await
+                }
             }
         };
         let output = async {
             let runtime_output = self.streams.output;
-            if let Err(why) =
-                forward_output(&mut writer, runtime_output, self.exit_code, error_receiver).await
+            match forward_output(&mut writer, runtime_output, self.exit_code, error_receiver).await
             {
-                debug!(%why, "a session's client disconnected");
+                Ok(()) => SessionEnd::Other,
+                Err(why) => {
+                    debug!(%why, "a session's client disconnected");
+                    SessionEnd::of_error(&why)
+                }
             }
         };
-        tokio::select! {
-            () = input => debug!("a session's client closed the connection"),
-            () = output => {}
+        let end = tokio::select! {
+            end = input => end,
+            end = output => end,
+        };
+        debug!(?end, "a session has ended");
+        if let Some(hang_up) = self.hang_up {
+            hang_up.decide(end).await;
         }
     }
 }
 
-/// Forwards the client's frames to the process. Returns `None` when the client disconnects or detaches, or the error
-/// that ends the session.
+/// Forwards the client's frames to the process, until the client disconnects or detaches, or an error ends the session.
 async fn forward_input(
     reader: impl AsyncRead + Unpin,
     input: mpsc::Sender<SessionInput>,
     stdin: bool,
-    hang_up: Option<&HangUpGuard>,
-) -> Option<ApiError> {
+) -> ApiResult<SessionEnd> {
     let mut input = Some(input);
     let mut frames = FramedRead::new(reader, ClientFrames);
     while let Some(frame) = frames.next().await {
         let event = match frame {
             Ok(ClientFrame::Stdin(_) | ClientFrame::StdinEnd) if !stdin => {
-                return Some(ApiError::Frame("standard input was not requested".to_owned()));
+                return Err(ApiError::Frame("standard input was not requested".to_owned()));
             }
             Ok(ClientFrame::Stdin(bytes)) => SessionInput::Bytes(bytes),
             Ok(ClientFrame::Resize(columns, rows)) => SessionInput::Resize(columns, rows),
@@ -324,17 +340,12 @@ async fn forward_input(
                 input = None;
                 continue;
             }
-            Ok(ClientFrame::Detach) => {
-                if let Some(hang_up) = hang_up {
-                    hang_up.release();
-                }
-                return None;
-            }
-            Err(crate::streams::frames::FrameError::Io(why)) => {
+            Ok(ClientFrame::Detach) => return Ok(SessionEnd::DetachFrame),
+            Err(FrameError::Io(why)) => {
                 debug!(%why, "a session's connection failed");
-                return None;
+                return Ok(SessionEnd::of_error(&why));
             }
-            Err(why) => return Some(ApiError::Frame(why.to_string())),
+            Err(why) => return Err(ApiError::Frame(why.to_string())),
         };
         // The output continues after a process has closed its input.
         if let Some(sender) = &input
@@ -343,7 +354,7 @@ async fn forward_input(
             input = None;
         }
     }
-    None
+    Ok(SessionEnd::EndOfStream)
 }
 
 /// Forwards the process's output to the client, and then sends its exit code, or the error that ended the session.

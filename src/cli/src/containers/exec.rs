@@ -67,7 +67,7 @@ pub(crate) async fn exec(invocation: &Invocation, args: ExecArgs) -> Result<(), 
     if args.detach {
         return invocation.client.exec_detached(&container.id, &request).await;
     }
-    let session = invocation.client.exec(&container.id, &request).await?;
+    let session = invocation.client.exec_with_hang_up(&container.id, &request).await?;
     match run_session(session, AttachedStreams { tty, stdin: true }, &invocation.output).await? {
         SessionEnd::Exited(code) => exit_with(code),
         SessionEnd::Signalled(status) => Err(CliError::Exit(status)),

@@ -310,7 +310,18 @@ impl Client {
         route: &Route,
         body: &impl Serialize,
     ) -> Result<Session, Error> {
-        Ok(Session::new(self.upgrade(route, json_body(body)?).await?))
+        Ok(Session::new(self.upgrade(self.request(Method::POST, route), json_body(body)?).await?))
+    }
+
+    /// The same for a client that calls [`SessionWriter::detach`] if the process is to continue.
+    pub(crate) async fn open_session_with_hang_up(
+        &self,
+        route: &Route,
+        body: &impl Serialize,
+    ) -> Result<Session, Error> {
+        let request = self.request(Method::POST, route);
+        let request = request.header(wire::header::DETACH, wire::header::DETACH_BY_FRAME);
+        Ok(Session::new(self.upgrade(request, json_body(body)?).await?))
     }
 
     /// Opens a TCP connection to a port of a container, through the container's node.
@@ -320,12 +331,15 @@ impl Client {
         port: u16,
     ) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, Error> {
         let route = Route::new(&["containers", container, "forward"]).with_param("port", port);
-        self.upgrade(&route, full_body("")).await
+        self.upgrade(self.request(Method::POST, &route), full_body("")).await
     }
 
-    async fn upgrade(&self, route: &Route, body: RequestBody) -> Result<TokioIo<Upgraded>, Error> {
-        let request = self
-            .request(Method::POST, route)
+    async fn upgrade(
+        &self,
+        request: hyper::http::request::Builder,
+        body: RequestBody,
+    ) -> Result<TokioIo<Upgraded>, Error> {
+        let request = request
             .header(header::CONNECTION, "Upgrade")
             .header(header::UPGRADE, wire::frame::PROTOCOL)
             .header(header::CONTENT_TYPE, "application/json");

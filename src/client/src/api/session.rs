@@ -122,8 +122,8 @@ impl SessionWriter {
         self.send(frame::RESIZE, &payload).await
     }
 
-    /// Ends the session, and leaves the process running. Otherwise, a command with a terminal gets SIGHUP when its session
-    /// ends. Read the session until its end before you drop it, so that the daemon receives this request.
+    /// Ends the session, and leaves the process running. Read the session until its end before you drop it, so that the
+    /// daemon receives this request.
     pub async fn detach(&mut self) -> Result<(), Error> {
         self.send(frame::DETACH, &[]).await
     }

@@ -77,6 +77,17 @@ impl Client {
         self.open_session(&Route::new(&["containers", container, "exec"]), request).await
     }
 
+    /// Like [`Self::exec`], but a command with a terminal gets SIGHUP if the session is dropped without a detach.
+    #[doc(hidden)]
+    pub async fn exec_with_hang_up(
+        &self,
+        container: &str,
+        request: &wire::Exec,
+    ) -> Result<Session, Error> {
+        self.open_session_with_hang_up(&Route::new(&["containers", container, "exec"]), request)
+            .await
+    }
+
     /// Starts a command in a container, in the background.
     pub async fn exec_detached(&self, container: &str, request: &wire::Exec) -> Result<(), Error> {
         let request = wire::Exec { detach: true, ..request.clone() };
