@@ -222,7 +222,7 @@ pub mod client {
 
     /// The wire types: documents that the API and its clients exchange as JSON.
     pub mod wire {
-        pub use fizz_compat::wire::{Access, ApproveLogin, CreateGrant, Grant, Revision};
+        pub use fizz_compat::wire::{Access, ApproveLogin, CreateGrant, Grant, Revision, Rollback};
         pub use fizz_wire::{
             AcceptInvitation, Accepted, AccessRole, AcmeAccount, AddCertificate, AddChannel,
             AddressState, Admission, AdoptVolume, Alert, AlertKind, AlertSeverity, AuditEntry,
@@ -249,18 +249,18 @@ pub mod client {
             PrunedImages, PublishConsole, Pull, Push, Rebalance, RebootStage, RebootState,
             RecordType, RegistryCredentials, RelayedConnections, RemoveDeployment, RemoveNode,
             RemovedImages, ReplaceCause, ReplaceReason, ReplicaPlace, ReplicaRole, ResetVolume,
-            ResourceKind, RestoreComposeContainer, RevisionChange, Rollback, RolledBack,
-            RolloutAction, RolloutStage, RolloutVerb, RotateSecret, Rotated, RouteTls, RunOneOff,
-            SavedCertificate, SavedChannel, SavedData, SavedDataKind, SavedGrant, SavedNode,
-            SavedProject, SavedRepository, SavedRevision, SavedSecret, SavedService, SavedTemplate,
-            Secret, SecretRotated, SecretValue, SecretsLock, Service, ServiceAction, ServiceHealth,
-            ServiceIntent, ServiceMode, ServiceNode, ServicePlan, ServiceVerb, SetAcmeAccount,
-            ShareImage, Silence, SnapshotMark, SourceState, SourceVerb, Standby, StartUpgrade,
-            Stats, Status, SubjectKind, SubjectState, TiedService, Token, TokenState, Top, Upgrade,
-            UpgradeAction, UpgradeNode, UpgradeState, UpgradeVerb, Usage, UsageHistory, UsagePoint,
-            UsageSeries, Version, VersionResult, Volume, VolumeBackedUp, VolumeBackupChecked,
-            VolumeBackupRequest, VolumeLocation, VolumeMove, VolumeProtection, VolumeRestored,
-            VolumeSnapshot, anonymous_mounts, is_anonymous_volume,
+            ResourceKind, RestoreComposeContainer, RevisionChange, Rollback as RollbackOptions,
+            RolledBack, RolloutAction, RolloutStage, RolloutVerb, RotateSecret, Rotated, RouteTls,
+            RunOneOff, SavedCertificate, SavedChannel, SavedData, SavedDataKind, SavedGrant,
+            SavedNode, SavedProject, SavedRepository, SavedRevision, SavedSecret, SavedService,
+            SavedTemplate, Secret, SecretRotated, SecretValue, SecretsLock, Service, ServiceAction,
+            ServiceHealth, ServiceIntent, ServiceMode, ServiceNode, ServicePlan, ServiceVerb,
+            SetAcmeAccount, ShareImage, Silence, SnapshotMark, SourceState, SourceVerb, Standby,
+            StartUpgrade, Stats, Status, SubjectKind, SubjectState, TiedService, Token, TokenState,
+            Top, Upgrade, UpgradeAction, UpgradeNode, UpgradeState, UpgradeVerb, Usage,
+            UsageHistory, UsagePoint, UsageSeries, Version, VersionResult, Volume, VolumeBackedUp,
+            VolumeBackupChecked, VolumeBackupRequest, VolumeLocation, VolumeMove, VolumeProtection,
+            VolumeRestored, VolumeSnapshot, anonymous_mounts, is_anonymous_volume,
         };
         #[doc(hidden)]
         pub use fizz_wire::{

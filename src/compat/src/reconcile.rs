@@ -7,7 +7,7 @@ use fizz_model::{
     NodeId, ServiceName,
     spec::{ServiceExtension, ServiceSpec},
 };
-use fizz_reconcile::{Assignment, ContainerView, Plan, SingletonGate, Unplaced};
+use fizz_reconcile::{Assignment, ContainerView, Plan, SingletonGate, Unplaced, VersionRole};
 
 /// A project from the view of this node.
 #[derive(Debug)]
@@ -40,6 +40,7 @@ impl<'a> ServiceView<'a> {
             uses_mesh: self.uses_overlay,
             writes_local_volumes: self.writes_local_volumes,
             singleton_gate: self.singleton_gate.clone(),
+            role: VersionRole::default(),
             assignments: self.assignments.clone(),
             unplaced: self.unplaced.clone(),
             containers: self.containers.clone(),

@@ -15,7 +15,7 @@ use super::{
         commands::{apply_verb, down, plan_scale},
         deploy::deploy,
         migrate::migrate,
-        rollout::{RollbackData, control_rollout, roll_back},
+        rollout::{RollbackMode, control_rollout, roll_back},
     },
     dns::change_dns,
     federation::requests::change_federation,
@@ -101,9 +101,12 @@ impl Node {
             Request::Rollout(project, services, verb) => {
                 control_rollout(store, &project, &services, verb, now)
             }
-            Request::Rollback(request) => roll_back(store, &request, RollbackData::Keep, now),
+            Request::Rollback(request) => roll_back(store, &request, RollbackMode::Plain, now),
             Request::RollbackWithData(request) => {
-                roll_back(store, &request, RollbackData::Revert, now)
+                roll_back(store, &request, RollbackMode::WithData, now)
+            }
+            Request::RollbackWithoutMigrations(request) => {
+                roll_back(store, &request, RollbackMode::WithoutMigrations, now)
             }
             Request::Migrate(request) => migrate(store, &request, now),
             Request::Explain(key) => explain(store, &key, now),

@@ -39,7 +39,11 @@ pub(crate) fn report(store: &mut Store, id: ContainerId, reason: &str, now: Now)
 
 fn has_open_notice(store: &Store, key: &ServiceKey) -> bool {
     let mut all = store.state.notices().iter();
-    all.any(|(_, notice)| !notice.is_acknowledged && service_of(notice).as_ref() == Some(key))
+    all.any(|(_, notice)| {
+        !notice.is_acknowledged
+            && matches!(notice.kind, NoticeKind::HookFailed { .. })
+            && service_of(notice).as_ref() == Some(key)
+    })
 }
 
 /// Whether what a hook needs is meant to go away, too: the rest of the project, or the members that could take over.
@@ -97,8 +101,12 @@ pub(crate) fn remove_obsolete_notices(store: &mut Store, now: Now) {
     }
 }
 
-/// The service whose hook has failed, if the notice is about one.
+/// The service that a notice is about, if it is about no data.
 fn service_of(notice: &NoticeRecord) -> Option<ServiceKey> {
-    let NoticeKind::HookFailed { service, .. } = &notice.kind else { return None };
+    let (NoticeKind::HookFailed { service, .. } | NoticeKind::MigrationFailed { service, .. }) =
+        &notice.kind
+    else {
+        return None;
+    };
     Some(ServiceKey { project: notice.project.clone(), service: service.clone() })
 }

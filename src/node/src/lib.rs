@@ -40,6 +40,7 @@ pub mod sources;
 mod store;
 mod trial_launch;
 mod upgrade;
+mod versions;
 mod view;
 #[cfg(test)]
 mod tests;
@@ -84,7 +85,10 @@ pub use groups::status::{GroupStatus, GroupWait, SharedFate};
 pub use host::{advertised_inventory::NodeInventory, container_runtime::RuntimeStatus};
 pub use notifications::NOTIFICATIONS;
 pub use preflight::FieldError;
-pub use projects::{parsed_compose::ParsedCompose, placements::Placements, transitive_dependents};
+pub use projects::{
+    migrations::migrations_in, parsed_compose::ParsedCompose, placements::Placements,
+    transition::deployed_services, transitive_dependents, version_facts::VersionFacts,
+};
 pub use refusal::Refusal;
 pub use request::{
     AdmitNodeRequest, KeyRotation, LockRequest, Request, RequestId,
@@ -114,6 +118,7 @@ pub use upgrade::{
     order::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     requests::planned_upgrade,
 };
+pub use versions::{CurrentStage, VersionStage};
 pub use view::{
     BaseView, CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Spreading,
     TopologyChange, Traffic,
@@ -400,6 +405,11 @@ impl Node {
                 .flat_map(|(_, parsed)| parsed.old_extensions())
                 .collect(),
             old_resources: store.projects.iter().flat_map(|(_, it)| it.old_resources()).collect(),
+            version_facts: store
+                .projects
+                .iter()
+                .map(|(name, parsed)| (name.clone(), Arc::clone(&parsed.version)))
+                .collect(),
         }
     }
 

@@ -33,6 +33,9 @@ fn id_of(notice: &NoticeRecord) -> String {
         NoticeKind::HookFailed { service, .. } => {
             return format!("{}/{service} hook at {}", notice.project, notice.at.0);
         }
+        NoticeKind::MigrationFailed { service, .. } => {
+            return format!("{}/{service} migration in rollback", notice.project);
+        }
         NoticeKind::Backups(BackupNotice::RestoreFailed { .. }) => {
             format!("restore on {}", notice.node)
         }
@@ -48,6 +51,15 @@ pub(crate) fn correct(store: &mut Store, notice: NoticeRecord, now: Now) {
     let id = id_of(&notice);
     let notice = NoticeRecord { is_acknowledged: false, ..notice };
     store.write(Change::Notice(id, Some(Arc::new(notice))), now);
+}
+
+/// Records a notice in place of the one about the same thing, if there is one.
+pub(crate) fn raise_again(store: &mut Store, notice: NoticeRecord, now: Now) {
+    if store.state.notices().get(&id_of(&notice)).is_some() {
+        correct(store, notice, now);
+    } else {
+        raise(store, notice, now);
+    }
 }
 
 /// Records a notice, unless the same one exists or a member could not read it.

@@ -21,7 +21,7 @@ use fizz_model::{
 };
 use rpds::RedBlackTreeSetSync;
 
-use super::{Activity, GroupStatus, RuntimeStatus, VolumeTask};
+use super::{Activity, GroupStatus, RuntimeStatus, VersionFacts, VolumeTask};
 
 /// An immutable snapshot of a node for readers. It also has the fields and methods of its [`BaseView`].
 #[derive(Clone, Debug)]
@@ -38,6 +38,8 @@ pub struct NodeView {
     /// The services that keep configs or other resources of an earlier deployment, as after their own rollback. Each has a
     /// project with those.
     pub old_resources: BTreeMap<ServiceKey, Arc<ProjectSpec>>,
+    /// What the stage of each project's current version follows from.
+    pub version_facts: BTreeMap<ProjectName, Arc<VersionFacts>>,
 }
 
 impl NodeView {
@@ -73,9 +75,15 @@ impl NodeView {
     #[must_use]
     pub fn has_same_decisions(&self, other: &Self) -> bool {
         // All fields are named, so that a new one can't be forgotten. The reasons are read only when they are needed, and the
-        // extensions and resources change only together with the projects or the state.
-        let Self { base, missing_replicas: _, extensions: _, old_extensions: _, old_resources: _ } =
-            self;
+        // others change only together with the projects or the state.
+        let Self {
+            base,
+            missing_replicas: _,
+            extensions: _,
+            old_extensions: _,
+            old_resources: _,
+            version_facts: _,
+        } = self;
         base.has_same_decisions(other)
     }
 }
@@ -89,6 +97,7 @@ impl From<BaseView> for NodeView {
             extensions: BTreeMap::new(),
             old_extensions: BTreeMap::new(),
             old_resources: BTreeMap::new(),
+            version_facts: BTreeMap::new(),
         }
     }
 }

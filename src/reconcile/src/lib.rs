@@ -13,6 +13,7 @@ mod job_runs;
 mod singleton_gate;
 mod container_view;
 mod order;
+mod pace;
 mod progress;
 mod replica;
 mod restarts;
@@ -32,7 +33,7 @@ pub use order::{
 };
 pub use restarts::plan_restarts;
 pub use rollout::{RolloutOutcome, begin_rollout, roll_back};
-pub use service::{Plan, plan, queued_replicas};
+pub use service::{Plan, is_free_to_start, plan, queued_replicas};
 pub use singleton_gate::SingletonGate;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -69,12 +70,28 @@ pub struct ServiceView<'a> {
     pub writes_local_volumes: bool,
     /// For a singleton: the conditions for a start.
     pub singleton_gate: Option<SingletonGate>,
+    /// Its part in the deployment of the project's current version.
+    pub role: VersionRole,
     /// The nodes that its replicas are assigned to, sorted.
     pub assignments: Vec<Assignment>,
     /// The replicas that no node can take, with the reasons.
     pub unplaced: Vec<Unplaced>,
     /// Its containers on nodes that are not dead, and the completed containers of a job on any node.
     pub containers: Vec<ContainerView<'a>>,
+}
+
+/// The part of a service in the deployment of a version.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionRole {
+    /// Whether another service waits for it to complete.
+    pub is_migration: bool,
+    /// Whether a rollback has restored it. It then waits only for migrations that were restored, too, and only until they
+    /// have ended.
+    pub is_restored: bool,
+    /// The migration that must end before it may be updated, as it follows "waiting for".
+    pub update_waits_for: Option<Arc<str>>,
+    /// A retiring service that must stop before the new containers start, in the same form. They are created meanwhile.
+    pub start_waits_for: Option<Arc<str>>,
 }
 
 /// The node that a replica is assigned to.

@@ -47,12 +47,47 @@ pub(super) enum JobRequirement {
     Ignored,
 }
 
-/// What blocks the start of a service's containers, if anything.
-pub(super) fn blocked(
-    project: &Project<'_>,
-    spec: &ServiceSpec,
-    jobs: JobRequirement,
-) -> Option<Blocked> {
+/// A container that is about to start.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Start<'a> {
+    pub(super) spec: &'a ServiceSpec,
+    pub(super) jobs: JobRequirement,
+    /// Whether a rollback has restored its service.
+    pub(super) is_restored: bool,
+    /// Whether it only keeps up a replica that has run before. A newer version of the project that still waits for its
+    /// migrations, which may never complete, does not hold it back.
+    pub(super) is_recovery: bool,
+}
+
+impl<'a> Start<'a> {
+    /// The first start of a container of the service's current version.
+    pub(super) fn first(view: &ServiceView<'a>, jobs: JobRequirement) -> Self {
+        Self { spec: view.spec, jobs, is_restored: view.role.is_restored, is_recovery: false }
+    }
+
+    /// Whether a dependency meets its condition for this start.
+    fn status_of(
+        &self,
+        name: &ServiceName,
+        view: &ServiceView<'_>,
+        condition: DependencyCondition,
+        required_node: Option<NodeId>,
+    ) -> DependencyStatus {
+        let status = dependency_status(name, view, condition, required_node, self.is_recovery);
+        if condition != DependencyCondition::Completed || !view.role.is_migration {
+            return status;
+        }
+        let is_of_newer_version = (self.is_restored && !view.role.is_restored)
+            || (self.is_recovery && view.record.rollout.stage != Stage::Done);
+        let has_failed_in_rollback =
+            view.role.is_restored && matches!(status, DependencyStatus::Failed(_));
+        if is_of_newer_version || has_failed_in_rollback { DependencyStatus::Met } else { status }
+    }
+}
+
+/// What blocks the start of a container, if anything.
+pub(super) fn blocked(project: &Project<'_>, start: Start<'_>) -> Option<Blocked> {
+    let Start { spec, jobs, .. } = start;
     let mut waiting = None;
     for (name, dependency) in &spec.depends_on {
         let is_job = spec.pre_rollout_jobs().any(|service| service == name);
@@ -66,7 +101,7 @@ pub(super) fn blocked(
         let status = match project.services.get(name) {
             Some(view) if !is_job && is_waived(view, dependency.condition) => DependencyStatus::Met,
             Some(view) if is_serving_in_same_group(view, spec) => DependencyStatus::Met,
-            Some(view) => dependency_status(name, view, dependency.condition, required_node),
+            Some(view) => start.status_of(name, view, dependency.condition, required_node),
             // A later version has fewer init containers.
             None if spec.init_containers.contains(name) => DependencyStatus::Met,
             None if is_job && dependency.required => {
@@ -117,10 +152,14 @@ fn is_killed(view: &ServiceView<'_>) -> bool {
         })
 }
 
-/// Whether a job of the project has completed.
-pub(super) fn has_completed(project: &Project<'_>, name: &ServiceName) -> bool {
-    project.services.get(name).is_none_or(|view| {
-        dependency_status(name, view, DependencyCondition::Completed, None) == DependencyStatus::Met
+/// Whether a service no longer waits for its `pre_deploy` job and its init containers.
+pub(super) fn have_jobs_completed(project: &Project<'_>, view: &ServiceView<'_>) -> bool {
+    let start = Start::first(view, JobRequirement::Required);
+    view.spec.pre_rollout_jobs().all(|name| {
+        project.services.get(name).is_none_or(|job| {
+            start.status_of(name, job, DependencyCondition::Completed, None)
+                == DependencyStatus::Met
+        })
     })
 }
 
@@ -222,6 +261,7 @@ fn dependency_status(
     view: &ServiceView<'_>,
     condition: DependencyCondition,
     required_node: Option<NodeId>,
+    is_recovery: bool,
 ) -> DependencyStatus {
     let awaited = match condition {
         DependencyCondition::Started => format!("{name} to start"),
@@ -250,7 +290,7 @@ fn dependency_status(
             && is_considered(container.record.node)
             && view.has_assignment(container.record)
             && (container.needs_no_replacement(&view.record.template, restart)
-                || counts_as_current(view, container))
+                || counts_as_current(view, container, is_recovery))
             && container.has_handled_start_and_restart_requests(view.record)
     });
     for container in current_containers {
@@ -286,9 +326,15 @@ fn dependency_status(
     DependencyStatus::Waiting(awaited.into())
 }
 
-/// While a rollout waits for a user, containers of the previous version count too.
-fn counts_as_current(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool {
-    let is_waiting = matches!(view.record.rollout.stage, Stage::Canary | Stage::Paused);
+/// While a rollout waits for a user, containers of the previous version count too. For a recovery, they also do while it
+/// waits for a migration.
+fn counts_as_current(
+    view: &ServiceView<'_>,
+    container: &ContainerView<'_>,
+    is_recovery: bool,
+) -> bool {
+    let is_waiting = matches!(view.record.rollout.stage, Stage::Canary | Stage::Paused)
+        || (is_recovery && view.role.update_waits_for.is_some());
     let restart = view.spec.deploy.restart;
     is_waiting
         && view
@@ -452,6 +498,8 @@ mod tests {
         let dependencies = json!({"db": {"condition": "service_healthy", "required": true}});
         let web = services(&json!({"web": {"image": "web", "depends_on": dependencies}})).remove(0);
         let empty_project = Project { me: NodeId(1), services: BTreeMap::new() };
-        assert_eq!(blocked(&empty_project, &web, JobRequirement::Required), None);
+        let jobs = JobRequirement::Required;
+        let start = Start { spec: &web, jobs, is_restored: false, is_recovery: false };
+        assert_eq!(blocked(&empty_project, start), None);
     }
 }

@@ -10,7 +10,7 @@ use fizz_model::{Millis, ServiceName};
 use super::{
     ContainerView, Plan, Project, ServiceView, Step,
     group::turn_order,
-    order::{self, JobRequirement},
+    order::{self, JobRequirement, Start},
 };
 
 /// Adds this node's steps for the restarts that users have requested of a service. `requests_of` has the requests of
@@ -28,7 +28,8 @@ pub fn plan_restarts<'a>(
     }
     plan.ready.retain(|ready| ready != name);
     // A container that could not start again keeps running.
-    let blocked = order::blocked(project, view.spec, JobRequirement::Ignored).map(|it| it.waiting);
+    let blocked =
+        order::blocked(project, Start::first(view, JobRequirement::Ignored)).map(|it| it.waiting);
     let blocked = blocked.or_else(|| {
         let mut dependencies = view.spec.depends_on.iter().filter(|(_, it)| it.restart);
         let (dependency, _) = dependencies.find(|(name, _)| {

@@ -21,6 +21,7 @@ use fizz_model::{
 use super::{
     Assignment, ContainerView, ContainersByReplica, Replica, ServiceView,
     group::turn_order,
+    pace,
     progress::{Progress, UpdatePermission},
     rollout_failures::{cannot_recover, creation_has_failed, failure, tolerated_failures},
 };
@@ -211,13 +212,13 @@ fn replicas(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
     monitor_period: Millis,
-    jobs_completed: bool,
+    may_begin: bool,
 ) -> Vec<ReplicaProgress> {
     let ports = PortUsers::new(view, containers_by_replica);
     let assignments = view.assignments.iter().enumerate();
     let mut replicas: Vec<ReplicaProgress> = assignments
         .map(|(position, assignment)| {
-            let eligible = is_eligible(view, position, jobs_completed);
+            let eligible = is_eligible(view, position, may_begin);
             replica_progress(
                 view,
                 containers_by_replica,
@@ -387,17 +388,18 @@ impl Budget {
     }
 }
 
-/// The permissions of all replicas. `jobs_completed`: whether the service's `pre_deploy` job and init containers have
-/// completed. No replica is updated before that.
+/// The permissions of all replicas. `may_begin`: whether the migrations that the update waits for have completed.
 pub(super) fn progress(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
-    jobs_completed: bool,
+    may_begin: bool,
 ) -> Progress {
     let update_spec = update_spec(view);
     let stage = view.record.rollout.stage;
-    let monitor_period = if stage == Stage::Done { Millis(0) } else { update_spec.monitor };
-    let replicas = replicas(view, containers_by_replica, monitor_period, jobs_completed);
+    let full_period = if stage == Stage::Done { Millis(0) } else { update_spec.monitor };
+    let is_proven = pace::is_proven(view, containers_by_replica, update_spec);
+    let monitor_period = if is_proven { Millis(0) } else { full_period };
+    let replicas = replicas(view, containers_by_replica, monitor_period, may_begin);
     let tolerated_failures =
         tolerated_failures(view, containers_by_replica, update_spec, replicas.len());
     let mut budget = Budget::new(&replicas, update_spec, stage, tolerated_failures);
@@ -415,18 +417,18 @@ pub(super) fn progress(
         .collect();
     Progress {
         updates,
-        wake: wake(view, containers_by_replica, monitor_period).into_iter().chain(delay).min(),
+        wake: wake(view, containers_by_replica, full_period).into_iter().chain(delay).min(),
     }
 }
 
 /// Whether the rollout's stage allows the update of a replica. `position`: the replica's position in slot order.
-fn is_eligible(view: &ServiceView<'_>, position: usize, jobs_completed: bool) -> bool {
+fn is_eligible(view: &ServiceView<'_>, position: usize, may_begin: bool) -> bool {
     match view.record.rollout.stage {
-        Stage::Done => true,
-        Stage::Progressing | Stage::RollingBack => jobs_completed,
+        Stage::Done | Stage::RollingBack => true,
+        Stage::Progressing => may_begin,
         Stage::Canary => {
             let canary = view.spec.x_fizz.canary;
-            jobs_completed && canary.is_none_or(|count| position < count as usize)
+            may_begin && canary.is_none_or(|count| position < count as usize)
         }
         Stage::Paused => false,
     }
@@ -533,7 +535,10 @@ pub(super) fn outcome(
         match (update_spec.failure_action, stage) {
             // The rollout succeeds once the failed replicas are healthy again.
             (FailureAction::Continue, _) => {}
-            (FailureAction::Rollback, Stage::Progressing | Stage::Canary) => {
+            // The earlier version of a migration would complete, and so let the new services start.
+            (FailureAction::Rollback, Stage::Progressing | Stage::Canary)
+                if !view.role.is_migration =>
+            {
                 return Some(RolloutOutcome::RollBack(reason));
             }
             (FailureAction::Pause | FailureAction::Rollback, _) => {
@@ -548,7 +553,8 @@ pub(super) fn outcome(
             let replica = view.replica(assignment.slot, assignment.node);
             containers_by_replica.get(&replica).is_some_and(|containers| {
                 let status = replica_status(view, *assignment, containers, update_spec.monitor);
-                matches!(status, ReplicaStatus::Ready(_))
+                let is_unfinished = view.role.is_migration && containers.iter().any(|it| it.alive);
+                matches!(status, ReplicaStatus::Ready(_)) && !is_unfinished
             })
         });
     has_succeeded.then_some(RolloutOutcome::Succeeded)

@@ -13,7 +13,7 @@ use super::{
     StartReason, Step, Unplaced,
     container_step::{self, ReplicaContext},
     container_view, job,
-    order::{self, Blocked, JobRequirement},
+    order::{self, Blocked, JobRequirement, Start},
     progress::Progress,
     replica, rollout,
 };
@@ -43,13 +43,11 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
     let mut plan = Plan::default();
     let stopping_dependents = order::stopping_dependents(project);
     for (name, view) in project.services.iter().filter(|service| is_selected(service.0)) {
-        let blocked = order::blocked(project, view.spec, job_requirement(project.me, view));
-        let has_jobs = view.spec.pre_rollout_jobs().next().is_some();
-        let restart_blocker =
-            has_jobs.then(|| order::blocked(project, view.spec, JobRequirement::Ignored));
+        let blocked = blocker(project, view);
+        let recovery_blocker = blocked.as_ref().and_then(|_| recovery_blocker(project, view));
         let context = ServiceContext {
             blocked: blocked.as_ref(),
-            restart_blocker: restart_blocker.as_ref().unwrap_or(&blocked).as_ref(),
+            recovery_blocker: recovery_blocker.as_ref(),
             missing_container: order::missing_container(project, view),
             has_running_dependents: order::has_running_dependents(
                 project,
@@ -58,13 +56,13 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
             ),
         };
         let containers_by_replica = group_by_replica(view);
-        // The service's rollout waits for its `pre_deploy` job and its init containers.
-        let jobs_completed =
-            view.spec.pre_rollout_jobs().all(|service| order::has_completed(project, service));
+        // A migration must not fall back to its previous version, so only its start waits.
+        let waits_for_migration = view.role.update_waits_for.is_some() && !view.role.is_migration;
+        let may_begin = !waits_for_migration && order::have_jobs_completed(project, view);
         let progress = if view.spec.deploy.mode.is_job() {
             job::progress(view, &containers_by_replica)
         } else {
-            rollout::progress(view, &containers_by_replica, jobs_completed)
+            rollout::progress(view, &containers_by_replica, may_begin)
         };
         let mut steps = steps(project.me, view, &context, &containers_by_replica, &progress);
         create_pruned_container(project, view, &context, &mut steps);
@@ -84,6 +82,35 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
         }
     }
     plan
+}
+
+/// Whether neither a dependency nor a migration holds back the containers of a service's current version.
+#[must_use]
+pub fn is_free_to_start(project: &Project<'_>, view: &ServiceView<'_>) -> bool {
+    awaited_service(project, view).is_none()
+}
+
+/// What blocks the start of a container of the service's current version.
+fn blocker(project: &Project<'_>, view: &ServiceView<'_>) -> Option<Blocked> {
+    let rival = view.role.start_waits_for.clone();
+    awaited_service(project, view).or(rival.map(|waiting| Blocked { waiting, is_permanent: false }))
+}
+
+/// The dependency or the migration that the service's current version waits for. A dependency that has failed comes first.
+fn awaited_service(project: &Project<'_>, view: &ServiceView<'_>) -> Option<Blocked> {
+    let own = order::blocked(project, Start::first(view, job_requirement(project.me, view)));
+    match &view.role.update_waits_for {
+        Some(waiting) if own.as_ref().is_none_or(|own| !own.is_permanent) => {
+            Some(Blocked { waiting: waiting.clone(), is_permanent: false })
+        }
+        Some(_) | None => own,
+    }
+}
+
+/// What blocks the start of a container that keeps up a replica as it has run before.
+fn recovery_blocker(project: &Project<'_>, view: &ServiceView<'_>) -> Option<Blocked> {
+    let start = Start { is_recovery: true, ..Start::first(view, JobRequirement::Ignored) };
+    order::blocked(project, start)
 }
 
 /// The replicas of a job that [`plan`] gives no container because of its other replicas, each with what it waits for.
@@ -127,8 +154,8 @@ fn job_requirement(me: NodeId, view: &ServiceView<'_>) -> JobRequirement {
 struct ServiceContext<'a> {
     /// What blocks the start of containers that may be updated.
     blocked: Option<&'a Blocked>,
-    /// What blocks the start of containers that stay at the previous version.
-    restart_blocker: Option<&'a Blocked>,
+    /// What blocks the start of containers that keep up a replica as it has run before.
+    recovery_blocker: Option<&'a Blocked>,
     /// Another container that must exist before these can be created, as they use its namespaces or volumes, or link to it.
     missing_container: Option<Arc<str>>,
     /// Whether dependents that must stop first are still running.
@@ -146,6 +173,8 @@ fn steps(
     let must_stop_first = rollout::must_stop_first(view);
     let updates_stop_first = rollout::prefers_stop_first(view, false);
     let moves_stop_first = rollout::prefers_stop_first(view, true);
+    let is_rolled_out =
+        job_requirement(me, view) == JobRequirement::Ignored && view.role.start_waits_for.is_none();
     for &assignment in &view.assignments {
         let replica = view.replica(assignment.slot, assignment.node);
         let Some(&update) = progress.updates.get(&replica) else { continue };
@@ -158,11 +187,10 @@ fn steps(
         let is_move = containers_on_node < 2
             && containers.iter().all(|it| it.matches_template(&view.record.template));
         let prefers_stop_first = if is_move { moves_stop_first } else { updates_stop_first };
-        let blocked = if update.may_update {
-            service_context.blocked
-        } else {
-            service_context.restart_blocker
-        };
+        let is_recovery =
+            !update.may_update || (is_rolled_out && !is_asked_to_run_again(view, containers));
+        let blocked =
+            if is_recovery { service_context.recovery_blocker } else { service_context.blocked };
         let replica_context = ReplicaContext {
             me,
             blocked: blocked.map(|blocked| &blocked.waiting),
@@ -204,6 +232,15 @@ fn steps(
     }
     stop_for_restart(me, view, service_context, &mut steps);
     steps
+}
+
+/// Whether a replica has ended by itself or on request, and a user has asked for it since.
+fn is_asked_to_run_again(view: &ServiceView<'_>, containers: &[ContainerView<'_>]) -> bool {
+    containers.iter().any(|container| {
+        container.record.state.has_ended()
+            && !container.record.was_interrupted()
+            && !container.has_handled_start_and_restart_requests(view.record)
+    })
 }
 
 /// Whether a container belongs to a replica that stays.
@@ -433,6 +470,10 @@ fn has_failed_for_good(view: &ServiceView<'_>, container: &ContainerView<'_>) ->
 
 /// Why a replica will not get a node without help.
 fn unplaced_reason(view: &ServiceView<'_>) -> Option<Arc<str>> {
+    // The retiring service may have what it needs.
+    if view.role.start_waits_for.is_some() {
+        return None;
+    }
     let Unplaced { slot, reason, .. } = view.unplaced.iter().find(|it| !it.is_temporary)?;
     matches!(view.record.desired_state, DesiredState::Run | DesiredState::Stop)
         .then(|| format!("{}-{slot} can't be placed: {reason}", view.spec.name).into())

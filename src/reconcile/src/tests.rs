@@ -128,6 +128,7 @@ fn service_view<'a>(
         assignments,
         unplaced: vec![],
         singleton_gate: None,
+        role: crate::VersionRole::default(),
         containers,
     }
 }

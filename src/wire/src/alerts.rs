@@ -89,7 +89,10 @@ text_enum! {
         CheckFailed = "check_failed",
     }
     /// The kinds of alert that are newer than release 0.6.
-    added enum AddedAlertKind {}
+    added enum AddedAlertKind {
+        /// A notice: a migration failed in a rollback, and the services were restored anyway.
+        MigrationFailed = "migration_failed",
+    }
 }
 
 text_enum! {

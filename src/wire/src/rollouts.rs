@@ -133,7 +133,7 @@ pub struct Revision {
     /// What its stage waits for, as it follows "waiting for".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
-    /// The migrations that keep it queued. Stopping these services ends the wait.
+    /// The migrations that keep it queued. Killing these services ends the wait.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queued_behind: Vec<String>,
     /// The services that have a running container of this version. A container that several versions have in common counts
@@ -234,6 +234,7 @@ pub struct RevisionChange {
 /// A request to roll back a deployment. The response is a plan, or the new version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Rollback {
     /// Roll back only this service.
     #[serde(default)]
@@ -253,6 +254,9 @@ pub struct Rollback {
     /// Also return the data to its snapshot from the end of that version (`x-fizz.update.snapshot`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub with_data: bool,
+    /// Do not run the migrations of that version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_migrations: bool,
 }
 
 /// A request to migrate a deployment's networks to the mesh. The response is a plan, or the new version.

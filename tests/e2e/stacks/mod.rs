@@ -10,6 +10,7 @@ mod examples;
 mod failures;
 mod init;
 mod jobs;
+mod migrations;
 mod network_attachment;
 mod pins;
 mod secrets;

@@ -3,7 +3,7 @@
 use fizz_cluster::state::{BackupNotice, NoticeKind, NoticeRecord};
 use fizz_model::{Millis, ServiceName, WallTime, counted};
 use fizz_node::{NodeView, leftover_data_name};
-use fizz_wire::AlertKind;
+use fizz_wire::{AddedAlertKind, AlertKind};
 
 use crate::{Condition, SubjectPrefix};
 
@@ -35,10 +35,11 @@ pub fn notices(view: &NodeView) -> impl Iterator<Item = Condition> {
                 Condition::new(AlertKind::StartedEmpty, subject, "", title).because(cause, hint)
             }
             NoticeKind::HookFailed { service, cause } => failed_hook(view, notice, service, cause),
+            NoticeKind::MigrationFailed { service, version, cause } => failed_migration(notice, service, *version, cause),
             NoticeKind::Backups(about) => backups(view, notice, about),
             NoticeKind::FilesKept { paths, count } => kept_files(view, notice, paths, *count),
         };
-        let is_critical = !matches!(notice.kind, NoticeKind::HookFailed { .. } | NoticeKind::FilesKept { .. });
+        let is_critical = !matches!(notice.kind, NoticeKind::HookFailed { .. } | NoticeKind::FilesKept { .. } | NoticeKind::MigrationFailed { .. });
         let mut condition = condition.critical_if(is_critical).in_project(project);
         condition.alert.id.clone_from(id);
         Condition { pending_time: Millis(0), ..condition }
@@ -60,6 +61,22 @@ fn failed_hook(
          `fizz alert ack {subject}`"
     );
     Condition::new(AlertKind::HookFailed, subject, "", title).because(cause, hint)
+}
+
+fn failed_migration(
+    notice: &NoticeRecord,
+    service: &ServiceName,
+    version: u64,
+    cause: &str,
+) -> Condition {
+    let subject = format!("{}/{service}", notice.project);
+    let title = format!("the migration {subject} failed in a rollback");
+    let cause = format!("version {version} has restored the other services anyway: {cause}");
+    let hint = format!(
+        "the data may have the schema of a newer version; check that the application works with it, then run \
+         `fizz alert ack {subject}`"
+    );
+    Condition::new(AddedAlertKind::MigrationFailed, subject, "", title).because(cause, hint)
 }
 
 fn kept_files(view: &NodeView, notice: &NoticeRecord, paths: &[String], count: u64) -> Condition {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::{state::DesiredState, topology::deployed_routes};
+use fizz_cluster::state::DesiredState;
 use fizz_model::{Millis, ServiceKey};
 use fizz_node::NodeView;
 use fizz_wire::AlertKind;
@@ -19,7 +19,7 @@ const STREAK_REQUESTS_MIN: u64 = 5;
 
 pub(super) fn assess(view: &NodeView, evidence: &Evidence, assessment: &mut Assessment) {
     let mut explained = BTreeSet::new();
-    for deployed in deployed_routes(&view.projects) {
+    for deployed in view.http_routes() {
         let key = &deployed.service;
         let is_used = deployed.shadowed_by.is_none()
             && deployed.route.forwards()

@@ -31,7 +31,7 @@ pub(crate) fn http_routes(view: &NodeView, now: WallTime) -> Vec<wire::HttpRoute
         replicas.insert(key, u32::try_from(route.endpoints.len()).unwrap_or(u32::MAX));
     }
     let states = certificate_states(view, now);
-    let routes = deployed_routes(&view.projects).into_iter().map(|deployed| wire::HttpRoute {
+    let routes = view.http_routes().into_iter().map(|deployed| wire::HttpRoute {
         replicas: replicas.get(&deployed.service).copied().unwrap_or(0),
         certificate: deployed.route.certificate_host().and_then(|host| states.get(host)).cloned(),
         ..wire_route(&deployed)

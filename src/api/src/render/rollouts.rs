@@ -9,7 +9,7 @@ use std::{
 use fizz_cluster::state::{RevisionKey, RevisionRecord, Template};
 use fizz_model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, WallTime};
 use fizz_node::sources::{AutomaticRollout, Provenance, VersionResult};
-use fizz_node::{NodeView, PlacementExplanation, has_other_settings};
+use fizz_node::{NodeView, PlacementExplanation, VersionStage, has_other_settings};
 use fizz_scheduler::Move;
 use fizz_wire as wire;
 
@@ -24,6 +24,7 @@ pub(crate) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revis
         .services_of(project)
         .map(|(key, service)| (&key.service, &service.template))
         .collect();
+    let serving = view.serving_versions(project);
     let mut newest_first = Vec::new();
     for ((key, record), result) in revisions.iter().zip(view.version_results(project)).rev() {
         // A service that is the same in several versions is listed with the newest of them.
@@ -38,9 +39,41 @@ pub(crate) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revis
         for name in &current_services {
             current.remove(name);
         }
-        newest_first.push(revision(view, &revisions, (key, record), &current_services, result));
+        let mut revision = revision(view, &revisions, (key, record), &current_services, result);
+        let serves = serving.get(key).into_iter().flatten();
+        revision.serves = Some(serves.map(ToString::to_string).collect());
+        add_stage(view, project, &mut revision);
+        newest_first.push(revision);
     }
     newest_first
+}
+
+/// Adds the stage of the current version, unless its rollout has ended.
+fn add_stage(view: &NodeView, project: &ProjectName, revision: &mut wire::Revision) {
+    let is_current = matches!(
+        revision.result,
+        Some(wire::VersionResult::RollingOut | wire::VersionResult::Deployed)
+    );
+    if !is_current {
+        return;
+    }
+    let Some(current) = view.version_stage(project) else { return };
+    if current.failure.is_some() {
+        revision.result = Some(wire::VersionResult::Failed);
+        revision.failure = current.failure;
+        return;
+    }
+    revision.result = Some(wire::VersionResult::RollingOut);
+    revision.waits_for = Some(current.waits_for);
+    revision.stage = Some(match current.stage {
+        VersionStage::Queued(migrations) => {
+            revision.queued_behind = migrations.iter().map(ToString::to_string).collect();
+            wire::VersionStage::Queued
+        }
+        VersionStage::Migrating => wire::VersionStage::Migrating,
+        VersionStage::Replacing => wire::VersionStage::Replacing,
+        VersionStage::Retiring => wire::VersionStage::Retiring,
+    });
 }
 
 /// The name of a version: `3`, or `3.1a2b` if several have that number.
@@ -104,7 +137,7 @@ fn revision(
         waits_for: None,
         queued_behind: vec![],
         serves: None,
-        warning: None,
+        warning: view.failed_rollback_migration(&key.project, key.version),
     }
 }
 

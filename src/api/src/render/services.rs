@@ -84,7 +84,11 @@ pub(crate) fn service(
     wire::Service {
         project: key.project.to_string(),
         name: key.service.to_string(),
-        intent: desired_state(record.desired_state),
+        intent: if view.is_retiring(key) {
+            wire::ServiceIntent::Remove
+        } else {
+            desired_state(record.desired_state)
+        },
         image,
         mode: mode(spec),
         replicas: record.replicas,

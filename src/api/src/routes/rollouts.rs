@@ -57,6 +57,16 @@ pub(super) async fn roll_back(
 ) -> ApiResult<Response> {
     let dry_run = payload.dry_run;
     let with_data = payload.with_data;
+    let variant = match (with_data, payload.skip_migrations) {
+        (false, false) => Request::Rollback,
+        (true, false) => Request::RollbackWithData,
+        (false, true) => Request::RollbackWithoutMigrations,
+        (true, true) => {
+            let problem =
+                "skip_migrations: can't be combined with `with_data`; set only one of them";
+            return Err(ApiError::Invalid(vec![problem.to_owned()]));
+        }
+    };
     let mut request = rollback_request(&project, payload)?;
     if with_data {
         choose_version_with_data(&app, &mut request).await?;
@@ -71,7 +81,6 @@ pub(super) async fn roll_back(
         request.version = Some(key.version);
         request.content = Some(key.content.to_string());
     }
-    let variant = if with_data { Request::RollbackWithData } else { Request::Rollback };
     apply(&app, project, variant(Box::new(request)), dry_run).await
 }
 
@@ -142,8 +151,7 @@ fn rollback_request(project: &str, payload: wire::Rollback) -> ApiResult<Rollbac
     if !problems.is_empty() {
         return Err(ApiError::Invalid(problems));
     }
-    let wire::Rollback { version, content, if_version, dry_run, service: _, with_data: _ } =
-        payload;
+    let wire::Rollback { version, content, if_version, dry_run, .. } = payload;
     Ok(RollbackRequest { project, service, version, content, if_version, dry_run })
 }
 
@@ -238,11 +246,9 @@ mod tests {
 
     #[test]
     fn a_content_prefix_needs_a_version() {
-        let payload = wire::Rollback {
-            service: Some("a b".into()),
-            content: Some("1a2b".into()),
-            ..wire::Rollback::default()
-        };
+        let mut payload = wire::Rollback::default();
+        payload.service = Some("a b".into());
+        payload.content = Some("1a2b".into());
         let Err(ApiError::Invalid(problems)) = rollback_request("shop", payload) else {
             panic!("not refused")
         };

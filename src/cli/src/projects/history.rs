@@ -1,7 +1,6 @@
 //! `fizz history`: lists the versions of a project.
 //!
-//! A version's `runs` are the services whose current definition comes from it. It is a `conflict` if another version
-//! got the same number on the other side of a network partition.
+//! A version is a `conflict` if another one got the same number on the other side of a network partition.
 
 use clap::Args;
 use fizz_model::WallTime;
@@ -53,6 +52,16 @@ pub(crate) async fn history(invocation: &Invocation, args: HistoryArgs) -> Resul
 fn notes(versions: &[Revision], target: &Target) -> Vec<String> {
     let mut notes = Vec::new();
     for version in versions {
+        if let Some(awaited) = &version.waits_for {
+            notes.push(format!("Version {} is waiting for {awaited}.", version.name));
+        }
+        if let Some(warning) = &version.warning {
+            notes.push(format!(
+                "Version {}: {}",
+                version.name,
+                warning.replace(char::is_control, " ")
+            ));
+        }
         if let Some(reason) = &version.failure {
             let reason = reason.replace(char::is_control, " ");
             notes.push(format!("Version {} has failed: {reason}", version.name));
@@ -96,7 +105,7 @@ fn history_table(versions: &[Revision], now: WallTime) -> String {
     headings.extend(has_commits.then_some("COMMIT"));
     let mut rows = Vec::new();
     for revision in versions {
-        let Revision { result, changed_variables, commit, .. } = revision;
+        let Revision { changed_variables, commit, .. } = revision;
         let conflict = if revision.conflict { " (conflict)" } else { "" };
         let mut row = vec![
             format!("{}{conflict}", revision.name),
@@ -105,7 +114,7 @@ fn history_table(versions: &[Revision], now: WallTime) -> String {
             origin(revision),
             changes(revision),
             runs(revision),
-            result.as_ref().map_or("-".into(), |it| it.as_str().replace('_', " ")),
+            result(revision),
         ];
         if has_variables {
             row.push(if changed_variables.is_empty() {
@@ -158,11 +167,22 @@ fn change_text(change: &RevisionChange) -> String {
     format!("{sign}{}", change.service)
 }
 
+/// The services that run a version. A node with release 0.6 tells only which ones should.
 fn runs(revision: &Revision) -> String {
-    match revision.runs.len() {
+    let services = revision.serves.as_ref().unwrap_or(&revision.runs);
+    match services.len() {
         0 => "-".into(),
         count if count == revision.services.len() => "all".into(),
-        _ => revision.runs.join(", "),
+        _ => services.join(", "),
+    }
+}
+
+/// What has become of a version, with its stage: `rolling out (queued)`.
+fn result(revision: &Revision) -> String {
+    let result = revision.result.as_ref().map_or("-".into(), |it| it.as_str().replace('_', " "));
+    match &revision.stage {
+        Some(stage) => format!("{result} ({stage})"),
+        None => result,
     }
 }
 

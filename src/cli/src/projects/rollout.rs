@@ -7,8 +7,8 @@ use fizz_client::wait::{
     rollouts::{RolloutWait, replicas_text},
 };
 use fizz_wire::{
-    Container, Deployed, Plan, Rollback, RolloutAction, RolloutStage, RolloutVerb, Service,
-    ServiceIntent,
+    Container, Deployed, Plan, Revision, Rollback, RolloutAction, RolloutStage, RolloutVerb,
+    Service, ServiceIntent,
 };
 
 use super::{
@@ -69,6 +69,9 @@ pub(crate) struct RollbackArgs {
     /// Also return the data to its snapshot from the end of that version (x-fizz.update.snapshot)
     #[arg(long)]
     pub(crate) with_data: bool,
+    /// Don't run the migrations of that version, and don't wait for one that is running
+    #[arg(long, conflicts_with = "with_data")]
+    pub(crate) skip_migrations: bool,
     /// Don't wait for the rollout to finish
     #[arg(short, long)]
     pub(crate) detach: bool,
@@ -220,26 +223,28 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
     let target = Target::find(invocation, args.target.as_deref()).await?;
     let project = target.project.as_str();
     let client = &invocation.client;
-    let request = Rollback {
-        service: target.service.clone(),
-        version: args.version.as_ref().map(|version| version.number),
-        content: args.version.and_then(|version| version.content),
-        with_data: args.with_data,
-        ..Rollback::default()
-    };
+    let mut request = Rollback::default();
+    request.service.clone_from(&target.service);
+    request.version = args.version.as_ref().map(|version| version.number);
+    request.content = args.version.and_then(|version| version.content);
+    request.with_data = args.with_data;
+    request.skip_migrations = args.skip_migrations;
     let options = PlanOptions { detach: args.detach, yes: args.yes, force: args.force };
-    plan_and_apply(
-        invocation,
-        project,
-        client.plan_rollback(project, &request),
-        async |version| {
-            client
-                .roll_back(project, &Rollback { if_version: Some(version), ..request.clone() })
-                .await
-        },
-        options,
-    )
-    .await
+    let apply = async |version| {
+        let mut request = request.clone();
+        request.if_version = Some(version);
+        client.roll_back(project, &request).await
+    };
+    plan_and_apply(invocation, project, client.plan_rollback(project, &request), apply, options)
+        .await?;
+    if !invocation.is_dry_run() && !args.detach {
+        let versions = client.revisions(project).await?;
+        if let Some(Revision { name, warning: Some(warning), .. }) = versions.first() {
+            let warning = warning.replace(char::is_control, " ");
+            invocation.output.warn(&format!("version {name}: {warning}"));
+        }
+    }
+    Ok(())
 }
 
 /// The options of commands that show a plan before they apply it.

@@ -55,7 +55,8 @@ impl Client {
         project: &str,
         request: &wire::Rollback,
     ) -> Result<wire::Plan, Error> {
-        let request = wire::Rollback { dry_run: true, ..request.clone() };
+        let mut request = request.clone();
+        request.dry_run = true;
         self.post(&Route::new(&["deployments", project, "rollback"]), &request).await
     }
 
@@ -65,7 +66,8 @@ impl Client {
         project: &str,
         request: &wire::Rollback,
     ) -> Result<wire::Deployed, Error> {
-        let request = wire::Rollback { dry_run: false, ..request.clone() };
+        let mut request = request.clone();
+        request.dry_run = false;
         self.post(&Route::new(&["deployments", project, "rollback"]), &request).await
     }
 

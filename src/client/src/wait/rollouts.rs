@@ -13,6 +13,7 @@ use super::{
     failure::FailureReason,
     readiness::{ConditionStatus, ServiceFilter, Snapshot},
 };
+use crate::containers::is_running;
 
 /// Decides when a wait for rollouts is over.
 #[derive(Debug, Default)]
@@ -21,6 +22,8 @@ pub struct RolloutWait {
     failed_before: BTreeSet<String>,
     /// The revisions to which the services were changing when the wait first saw them.
     first_revisions: Mutex<BTreeMap<String, String>>,
+    /// The services that the plan removes.
+    removed: BTreeSet<String>,
     /// Whether to wait until the rollouts are complete, and not only until the new containers run.
     pub until_complete: bool,
 }
@@ -44,6 +47,8 @@ impl RolloutWait {
         for service in changed {
             self.failed_before.remove(&service.service);
         }
+        let removed = plan.services.iter().filter(|plan| plan.action == PlannedAction::Remove);
+        self.removed.extend(removed.map(|plan| plan.service.clone()));
     }
 
     /// Whether the wait is over. `condition` decides it for services whose rollouts have not failed.
@@ -82,10 +87,26 @@ impl RolloutWait {
             other_services.map(|service| service.name.clone()).collect();
         let has_canaries = snapshot.services(filter).any(canaries_are_updated);
         match (has_canaries, other_services.is_empty()) {
-            (false, _) => condition(snapshot, filter),
+            (false, _) => match condition(snapshot, filter) {
+                ConditionStatus::Done => ConditionStatus::waiting_if(self.is_retiring(snapshot)),
+                status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
+            },
             (true, true) => ConditionStatus::Done,
             (true, false) => condition(snapshot, &other_services),
         }
+    }
+
+    /// Whether a service that the plan removes still runs, and no person must act before it stops.
+    fn is_retiring(&self, snapshot: &Snapshot) -> bool {
+        let needs_person = snapshot.services.iter().any(|service| {
+            let is_held = matches!(service.stage, RolloutStage::Paused | RolloutStage::Canary);
+            service.intent == ServiceIntent::Run
+                && (is_held || service.stuck.is_some() || service.failed.is_some())
+        });
+        let mut containers = snapshot.containers.iter().filter(|it| !it.one_off && is_running(it));
+        self.until_complete
+            && !needs_person
+            && containers.any(|it| self.removed.contains(&it.service))
     }
 
     /// The status of one service's rollout.

@@ -5,4 +5,4 @@ mod grants;
 mod rollouts;
 
 pub use grants::{Access, ApproveLogin, CreateGrant, Grant};
-pub use rollouts::Revision;
+pub use rollouts::{Revision, Rollback};

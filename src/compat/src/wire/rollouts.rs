@@ -1,4 +1,4 @@
-//! The version of a deployment, without its source and its result.
+//! The version of a deployment without its source and its result, and a rollback that always runs its migrations.
 
 use fizz_wire::{Caller, RevisionChange};
 use serde::{Deserialize, Serialize};
@@ -36,4 +36,28 @@ pub struct Revision {
     pub changes: Vec<RevisionChange>,
     /// The services whose current definition is from this version, and from no later one.
     pub runs: Vec<String>,
+}
+
+/// A request to roll back a deployment. The response is a plan, or the new version.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rollback {
+    /// Roll back only this service.
+    #[serde(default)]
+    pub service: Option<String>,
+    /// The version to restore; by default the last one that differs from the current one.
+    #[serde(default)]
+    pub version: Option<u64>,
+    /// A prefix of the revision's content hash, if several revisions have the version.
+    #[serde(default)]
+    pub content: Option<String>,
+    /// Refuse if the deployment is no longer at this version (see [`Plan::version`](fizz_wire::Plan::version)).
+    #[serde(default)]
+    pub if_version: Option<u64>,
+    /// Only return the plan, and change nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Also return the data to its snapshot from the end of that version (`x-fizz.update.snapshot`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub with_data: bool,
 }

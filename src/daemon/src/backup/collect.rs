@@ -12,6 +12,7 @@ use fizz_cluster::{
     },
 };
 use fizz_model::{ProjectName, WallTime};
+use fizz_node::deployed_services;
 use fizz_wire::{
     BACKUP_VERSION, Backup, JsonText, NodeAvailability, RegistryCredentials, SavedCertificate,
     SavedChannel, SavedGrant, SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService,
@@ -215,14 +216,14 @@ fn saved_project(
     deployment: &DeploymentRecord,
     secrets: ProjectSecrets,
 ) -> SavedProject {
-    let services = state.services_of(name).filter_map(|(key, record)| {
+    let services = deployed_services(state, name).filter_map(|(service, record)| {
         let desired_state = match record.desired_state {
             DesiredState::Run => ServiceIntent::Run,
             DesiredState::Stop => ServiceIntent::Stop,
             DesiredState::RemoveContainers { .. } => ServiceIntent::Remove,
             DesiredState::DeleteService { .. } => return None,
         };
-        Some((key.service.to_string(), saved_service(record, desired_state)))
+        Some((service.to_string(), saved_service(record, desired_state)))
     });
     SavedProject {
         version: deployment.version,

@@ -6,7 +6,7 @@ use fizz_cluster::{
     state::{CONSOLE_SERVICE, ContainerRecord, DesiredState, ServiceRecord},
     topology::{
         self, DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyInputs, VersionBackends,
-        assign_blocks, deployed_imports, deployed_routes, mesh_nodes,
+        assign_blocks, deployed_imports, mesh_nodes,
     },
 };
 use fizz_model::{
@@ -31,7 +31,7 @@ pub(super) fn desired(
     console_address: Option<SocketAddr>,
 ) -> Routes {
     let console_host = view.state.console().map(|console| &console.host);
-    let mut deployed = deployed_routes(&view.projects);
+    let mut deployed = view.http_routes();
     deployed.retain(|deployed| deployed.shadowed_by.is_none());
     // A project's pages there could read the console's secrets. It may have been deployed during a partition.
     deployed

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{Change, ContainerRecord, DesiredState, ServiceRecord, Template};
+use fizz_cluster::state::{Change, ContainerRecord, ServiceRecord, Template};
 use fizz_model::{ContainerId, ContainerState, ServiceKey, Slot};
 use fizz_reconcile::{StartReason, Step, TemplateVersion};
 
 use super::{
-    ContainerAgent, local_container::Operation, volume_gate::save_completion_before_data_moves,
+    ContainerAgent, local_container::Operation, operations::service_continues,
+    volume_gate::save_completion_before_data_moves,
 };
 use crate::{
     Activity, Effect, Now,
@@ -158,10 +159,9 @@ fn record_data(store: &mut Store, id: ContainerId, starts: bool, now: Now) {
 /// would count it as serving, and might stop their replicas, too. A withdrawn container starts again if the service
 /// still needs it.
 fn mark_stopping(store: &mut Store, key: &ServiceKey, container: ContainerId, now: Now) {
-    let desired_state = store.state.services().get(key).map(|service| service.desired_state);
     // The record of a container that has failed its liveness checks says already that it has ended.
     let is_up = store.state.container(container).is_some_and(|container| container.state.is_up());
-    if desired_state == Some(DesiredState::Run) && is_up {
+    if service_continues(store, key) && is_up {
         store.update_container_record(container, now, ContainerRecord::withdraw);
     }
 }

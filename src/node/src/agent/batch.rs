@@ -10,12 +10,15 @@ use fizz_cluster::state::ContainerRecord;
 use fizz_model::{ProjectName, ServiceKey, ServiceName};
 use fizz_reconcile::{
     self as reconcile, Assignment, ContainerView, Plan, Project, ServiceView, SharedNamespaces,
+    VersionRole,
 };
 use fizz_scheduler::PlacementRules;
 
 use super::{
     ContainerAgent,
     hold::{Forbidden, Hold},
+    restored_migrations::{FailedMigration, take_failures},
+    retirement::{last_obstacles, rivalries},
     single_replicas::is_of_stopped_replica,
     waits::waits_of,
 };
@@ -24,6 +27,7 @@ use crate::{
     deployments::replica_requests::is_stopped_replica,
     placement::services::{place, place_services},
     store::{Store, reconcile_scope::BATCH_MAX, work_queue::Pass},
+    versions::progress::VersionProgress,
 };
 
 /// The services of a project that are reconciled in one step.
@@ -46,6 +50,9 @@ pub(super) struct BatchPlan {
     pub(super) plan: Plan,
     /// Why steps are missing from it.
     holds: Vec<Hold>,
+    /// The retiring services that are all that a successor still waits for.
+    pub(super) last_obstacles: BTreeSet<ServiceName>,
+    pub(super) failed_migrations: Vec<FailedMigration>,
 }
 
 impl ContainerAgent {
@@ -59,10 +66,11 @@ impl ContainerAgent {
         is_first: bool,
         now: Now,
     ) -> BatchPlan {
-        let BatchPlan { mut plan, mut holds } =
-            self.place_and_plan(store, name, batch, pass, is_first, now);
-        holds.extend(self.apply_gates(store, name, &batch.services, &mut plan, now));
-        BatchPlan { plan, holds }
+        let mut batch_plan = self.place_and_plan(store, name, batch, pass, is_first, now);
+        let plan = &mut batch_plan.plan;
+        batch_plan.failed_migrations = take_failures(store, name, &batch.services, plan);
+        batch_plan.holds.extend(self.apply_gates(store, name, &batch.services, plan, now));
+        batch_plan
     }
 
     /// Places the replicas of a batch, and returns the steps that would bring its containers there.
@@ -118,6 +126,8 @@ impl ContainerAgent {
         now: Now,
     ) -> BatchPlan {
         let Some(parsed) = store.projects.get(name) else { return BatchPlan::default() };
+        let Some(progress) = VersionProgress::of(store, name) else { return BatchPlan::default() };
+        let rivalries = rivalries(store, name, placements);
         let uses_mesh = store.state.uses_overlay(name);
         let mut service_views = BTreeMap::new();
         for service in context {
@@ -131,6 +141,8 @@ impl ContainerAgent {
                 is_relevant(store, assignments, it) && !is_of_stopped_replica(store, it)
             });
             let runs = |slot| !is_stopped_replica(store, &key, slot);
+            let rivalry = rivalries.iter().find(|rivalry| rivalry.successor == *service);
+            let start_waits_for = rivalry.map(|rivalry| rivalry.awaited().into());
             let service_view = ServiceView {
                 record,
                 spec,
@@ -149,6 +161,7 @@ impl ContainerAgent {
                     .cloned()
                     .collect(),
                 singleton_gate: self.singleton_gate(store, &key, now),
+                role: VersionRole { start_waits_for, ..progress.role_of(service) },
                 containers: containers
                     .map(|container| self.container_view(store, container, now))
                     .collect(),
@@ -158,7 +171,12 @@ impl ContainerAgent {
         let project = Project { me: store.me, services: service_views };
         let mut plan = reconcile::plan(&project, |service| services.contains(service));
         self.plan_replica_requests(store, (name, &project), services, &mut plan, now);
-        BatchPlan { plan, holds: holds_of_jobs(&project, services) }
+        BatchPlan {
+            plan,
+            holds: holds_of_jobs(&project, services),
+            last_obstacles: last_obstacles(&project, services, &rivalries),
+            failed_migrations: vec![],
+        }
     }
 
     fn container_view<'a>(
@@ -250,7 +268,7 @@ pub(super) fn report_services(
     store: &mut Store,
     project: &ProjectName,
     batch: &Batch,
-    BatchPlan { plan, holds }: &BatchPlan,
+    BatchPlan { plan, holds, .. }: &BatchPlan,
 ) {
     let api_events =
         store.last_published_status.services_reconciled(project, &batch.services, plan);

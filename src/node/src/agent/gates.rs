@@ -11,15 +11,17 @@ use fizz_reconcile::Plan;
 use super::{
     ContainerAgent, bootstrap_gate, dependency_gate,
     hold::{Hold, Scope},
-    ipv6_gate, partition_gate, reboot_gate, undo_gate, update_gate, volume_gate, writer_gate,
+    ipv6_gate, migration_gate, partition_gate, reboot_gate, undo_gate, update_gate, volume_gate,
+    writer_gate,
 };
 use crate::{Now, store::Store};
 
 type Gate = fn(&Scope<'_>, &Plan) -> Vec<Hold>;
 
 /// The gates that write nothing.
-const GATES: [Gate; 9] = [
+const GATES: [Gate; 11] = [
     update_gate::queued_updates,
+    migration_gate::waiting_versions,
     dependency_gate::unreadable_dependencies,
     // Before the gates that stop containers, as a pending snapshot must not keep one running on data that changes.
     undo_gate::snapshots,
@@ -29,8 +31,9 @@ const GATES: [Gate; 9] = [
     // After the gates of data, as a start that they forbid must not count as a writer.
     writer_gate::second_writers,
     reboot_gate::reboots,
-    // After all gates that stop containers, as it orders their stops.
+    // After all gates that stop containers, as these delay their stops.
     reboot_gate::running_dependents,
+    migration_gate::running_migrations,
 ];
 
 impl ContainerAgent {

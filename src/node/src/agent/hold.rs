@@ -48,6 +48,8 @@ pub(super) struct Hold {
 pub(super) enum Forbidden {
     /// Nothing. The hold only gives a status or a reason, while the rollout, other holds or other nodes stop the steps.
     Nothing,
+    /// Nothing, but the service's update or the move of its data does not begin. The hold gives the reason.
+    Change,
     /// To write the record of a new container.
     Record,
     /// To start, except by the restart policy.
@@ -161,7 +163,7 @@ impl Hold {
             return false;
         }
         match self.forbidden {
-            Forbidden::Nothing => false,
+            Forbidden::Nothing | Forbidden::Change => false,
             Forbidden::Record => matches!(step, Step::CreateRecord(..)),
             Forbidden::WantedStart => start_reason(step) == Some(StartReason::Wanted),
             Forbidden::Start => start_reason(step).is_some(),

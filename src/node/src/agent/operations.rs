@@ -8,7 +8,7 @@ use fizz_cluster::{
     topology::identity_of,
 };
 use fizz_model::{
-    ContainerId, ContainerState, Millis,
+    ContainerId, ContainerState, Millis, ServiceKey,
     spec::{ContainerSpec, HookSpec},
 };
 
@@ -213,13 +213,23 @@ impl ContainerAgent {
 /// no other replica could take its clients before its `pre_stop` hooks have run.
 fn drain_time(store: &Store, container: ContainerId) -> Option<Millis> {
     let record = store.state.container(container).filter(|record| !record.is_primary())?;
-    let desired_state =
-        store.state.services().get(&record.service).map(|service| service.desired_state);
     let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;
     let drain =
         spec.x_fizz.ingress.as_ref().and_then(|ingress| ingress.drain).unwrap_or(DRAIN_DEFAULT);
     // The container is already marked as stopping, so `is_serving` would be false. Its health decides instead.
-    (desired_state == Some(DesiredState::Run) && record.is_healthy()).then_some(drain)
+    (service_continues(store, &record.service) && record.is_healthy()).then_some(drain)
+}
+
+/// Whether other containers take the clients of one that stops: those of its service, or of a successor.
+pub(super) fn service_continues(store: &Store, key: &ServiceKey) -> bool {
+    let parsed = store.projects.get(&key.project);
+    match store.state.services().get(key).map(|service| service.desired_state) {
+        Some(DesiredState::Run) => true,
+        Some(DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. }) => {
+            parsed.is_some_and(|parsed| parsed.version.transition.is_retiring(&key.service))
+        }
+        Some(DesiredState::Stop) | None => false,
+    }
 }
 
 /// Whether a user's request stops a container. The request's `--timeout` is not for later stops, such as by a node

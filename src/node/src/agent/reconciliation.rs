@@ -11,6 +11,8 @@ use super::{
     ContainerAgent,
     apply_steps::mark_starts_applied,
     batch::{Batch, BatchPlan, next_batch, report_services},
+    restored_migrations::give_up,
+    retirement::{retire_services, retiring_services},
     single_replicas::withdraw_for_restart,
 };
 use crate::{
@@ -149,7 +151,7 @@ impl ContainerAgent {
         let AppliedSteps { batch_plan, all_applied } =
             self.apply_steps(store, project, batch, pass, now);
         report_services(store, project, batch, &batch_plan);
-        let plan = batch_plan.plan;
+        let BatchPlan { plan, last_obstacles, failed_migrations, .. } = batch_plan;
         match plan.wake.map(|millis| now.monotonic + millis.max(Millis(1))) {
             Some(wake) if pass.only.is_some() || store.has_partial_passes(project) => {
                 store.work_queue.schedule_services(project, batch.services.clone(), wake);
@@ -175,10 +177,16 @@ impl ContainerAgent {
             store.work_queue.enqueue(project);
         }
         let has_cluster_changes = !plan.rollout_outcomes.is_empty()
+            || !failed_migrations.is_empty()
+            || !retiring_services(store, project).is_empty()
             || (batch.is_last
                 && (!deleted_services.is_empty() || has_cluster_changes(store, project)));
         if has_cluster_changes && is_coordinator(store, project) {
+            for migration in failed_migrations {
+                give_up(store, project, migration, now);
+            }
             write_cluster_changes(store, project, plan.rollout_outcomes, deleted_services, now);
+            retire_services(store, project, &last_obstacles, now);
         }
         if batch.is_last {
             self.tear_down(store, project, now);
@@ -360,7 +368,13 @@ fn services_to_delete(store: &Store, project: &ProjectName) -> Vec<ServiceName> 
     let services = store.state.services_of(project);
     let deleted = services
         .filter(|(_, service)| matches!(service.desired_state, DesiredState::DeleteService { .. }));
-    let deleted: BTreeSet<ServiceName> = deleted.map(|(key, _)| key.service.clone()).collect();
+    let mut deleted: BTreeSet<ServiceName> = deleted.map(|(key, _)| key.service.clone()).collect();
+    if !deleted.is_empty()
+        && !retiring_services(store, project).is_empty()
+        && let Some(parsed) = store.projects.get(project)
+    {
+        deleted.retain(|service| !parsed.version.transition.is_retiring(service));
+    }
     let has_containers = store
         .containers
         .of_services(project, &deleted)

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
-use fizz_model::{ContainerId, NodeId, ServiceKey, Slot};
+use fizz_model::{ContainerId, ContainerState, NodeId, ServiceKey, Slot};
 use fizz_reconcile::{Assignment, runs_or_will_run};
 
 use super::hold::{Forbidden, Hold, is_being_replaced};
@@ -109,7 +109,10 @@ fn containers_by_replica<'a>(
 
 /// Whether a hold keeps a replica from getting a container.
 fn forbids_records(hold: &Hold) -> bool {
-    matches!(hold.forbidden, Forbidden::Record | Forbidden::Update | Forbidden::Running { .. })
+    matches!(
+        hold.forbidden,
+        Forbidden::Record | Forbidden::Change | Forbidden::Update | Forbidden::Running { .. }
+    )
 }
 
 /// Whether a hold keeps a container from starting, or from being replaced.
@@ -126,6 +129,11 @@ fn delays(store: &Store, hold: &Hold, container: &ContainerRecord) -> bool {
         Forbidden::Update => {
             is_being_replaced(store, container)
                 && !store.projects.is_job_finished(container, &store.state)
+        }
+        Forbidden::Change => {
+            hold.container.is_some()
+                || (is_being_replaced(store, container) && container.state.is_up())
+                || container.state == ContainerState::Pending
         }
         Forbidden::Nothing => hold.container.is_some() && container.state.has_ended(),
         // Only its own node knows whether a container is to stop.

@@ -132,7 +132,11 @@ impl Writers<'_> {
             return None;
         }
         let own = accesses_of_service(store, key)?;
-        let (rival, data) = self.rivals(key, &own).find(|(rival, _)| should_run(store, rival))?;
+        // A retiring service is removed without a person's help.
+        let transition = &store.projects.get(&key.project)?.version.transition;
+        let (rival, data) = self.rivals(key, &own).find(|(rival, _)| {
+            should_run(store, rival) && !transition.is_retiring(&rival.service)
+        })?;
         let has_data = store.containers.of_service(key).any(|container| {
             self.is_running(container)
                 && accesses_of_container(store, container)

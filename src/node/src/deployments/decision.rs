@@ -16,6 +16,7 @@ use super::{
     commands::{Pace, restart_services},
     history::{record_revision, renew_revision},
     init::{init_container_of, is_init_container_of},
+    next_transition::{NextTransition, is_in_use},
 };
 use crate::{
     Now, PlannedAction, PlannedService,
@@ -23,7 +24,12 @@ use crate::{
         revert::abandon_stuck_reverts,
         snapshots::{release_from_snapshots, request_snapshots},
     },
-    projects::{definition, parsed_project::ParsedProject},
+    projects::{
+        definition,
+        parsed_project::ParsedProject,
+        renames::Rename,
+        transition::{TRANSITIONS, Transition},
+    },
     secrets::mounts::drop_unused_secrets,
     store::Store,
 };
@@ -54,6 +60,8 @@ pub(crate) struct NewDeployment<'a> {
     pub(crate) grace: Option<Millis>,
     /// The writes of the request's secrets.
     pub(crate) secrets: Vec<Change>,
+    /// The pairs of a service that it drops and one that takes over its data.
+    pub(crate) takeovers: Vec<Rename>,
 }
 
 /// The previous template and the rollout of a service that changes from its current record to `template`.
@@ -84,10 +92,11 @@ pub(crate) fn orphans(
     disabled_by_profile: &[ServiceName],
     remove: bool,
 ) -> (Vec<ServiceName>, Vec<ServiceKey>) {
+    let transition = Transition::of(&store.state, &project.name);
     let services = store.state.services_of(&project.name);
     let orphans = services.filter(|(key, record)| {
         !(project.services.contains_key(&key.service)
-            || matches!(record.desired_state, DesiredState::DeleteService { .. })
+            || transition.drops(&key.service, record)
             || disabled_by_profile.contains(&key.service)
             || is_init_container_of(store, key, disabled_by_profile))
     });
@@ -115,36 +124,25 @@ pub(crate) fn apply(
         store.state.deployments().get(name).is_none_or(|it| it.version != deployment.version);
     abandon_stuck_reverts(store, name, now);
     prepare_undo(store, name, &deployment, &decisions, removed, now);
-    let mut model = definition::without_services(deployment.model);
-    let model_before =
-        store.state.deployments().get(name).map(|deployment| deployment.model.parse());
-    let model_before: Value = model_before.and_then(Result::ok).unwrap_or_default();
-    let is_same_model = model_before == model;
-    let mut snapshot = |template: &Template| match &template.old_resource_definitions {
-        None if is_same_model => template.clone(),
-        Some(_) | None => definition::save_top_level_entries(template, &model_before, &mut model),
+    let next = NextTransition {
+        store,
+        name,
+        project: deployment.spec.map(|project| &*project.base),
+        applied: decisions.iter().map(|it| (&it.plan.service, &it.record)).collect(),
+        changed: changed_services(store, name, &decisions),
+        removed,
+        takeovers: &deployment.takeovers,
+        is_new_version,
+        is_rollback: deployment.rollback_to.is_some(),
     };
-    for ServiceDecision { record, .. } in &mut decisions {
-        record.previous = record.previous.as_deref().map(|template| Arc::new(snapshot(template)));
-    }
+    let awaits_migrations = next.awaits_migrations() && store.can_write(TRANSITIONS);
+    let transition = next.decide();
+    let other_services =
+        OtherServices { removed, transition: &transition, grace: deployment.grace };
+    let (model, other_changes) =
+        keep_earlier_definitions(store, name, deployment.model, &mut decisions, &other_services);
     let applied: BTreeSet<ServiceName> =
         decisions.iter().map(|decision| decision.plan.service.clone()).collect();
-    let other_services =
-        store.state.services_of(name).filter(|(key, _)| !applied.contains(&key.service));
-    let other_changes = other_services.filter_map(|(key, service)| {
-        let previous = service.previous.as_deref().map(|template| Arc::new(snapshot(template)));
-        let mut record = ServiceRecord {
-            template: snapshot(&service.template),
-            previous,
-            ..(**service).clone()
-        };
-        if removed.contains(key) {
-            record.desired_state = DesiredState::DeleteService { volumes: false };
-            record.grace = deployment.grace;
-        }
-        (record != **service).then(|| Change::Service(key.clone(), Some(Arc::new(record))))
-    });
-    let other_changes: Vec<Change> = other_changes.collect();
     let record = DeploymentRecord {
         version: deployment.version,
         model: model.to_string().into(),
@@ -178,7 +176,7 @@ pub(crate) fn apply(
             store.projects.restarting_dependents(name, &replaced)
         }
     };
-    let pace = pace_of_dependents(deployment.spec, &replaced);
+    let pace = pace_of_dependents(deployment.spec, &replaced, awaits_migrations);
     restart_services(store, (name, dependents), deployment.grace, pace, now);
     if is_new_version {
         record_revision(store, name, deployment.rollback_to, now);
@@ -188,11 +186,75 @@ pub(crate) fn apply(
     drop_unused_secrets(store, now);
 }
 
-/// How the dependents of replaced services restart. The update of a group may wait for long, so they keep running until
-/// it is done. `spec` is the new project, which may not be decoded yet.
-fn pace_of_dependents(spec: Option<&ExtendedProject>, replaced: &BTreeSet<ServiceName>) -> Pace {
+/// What a deployment does to the services that it does not apply.
+struct OtherServices<'a> {
+    removed: &'a [ServiceKey],
+    transition: &'a Transition,
+    /// The time that the containers of removed services may take to stop.
+    grace: Option<Millis>,
+}
+
+/// The model to store, and the changes of the services that are not applied. All templates but the new ones keep the
+/// networks, volumes, configs and secrets that they were deployed with.
+fn keep_earlier_definitions(
+    store: &Store,
+    name: &ProjectName,
+    model: &Value,
+    decisions: &mut [ServiceDecision],
+    others: &OtherServices<'_>,
+) -> (Value, Vec<Change>) {
+    let mut model = definition::without_services(model);
+    let model_before =
+        store.state.deployments().get(name).map(|deployment| deployment.model.parse());
+    let mut model_before: Value = model_before.and_then(Result::ok).unwrap_or_default();
+    Transition::remove_from(&mut model);
+    Transition::remove_from(&mut model_before);
+    let is_same_model = model_before == model;
+    let mut snapshot = |template: &Template| match &template.old_resource_definitions {
+        None if is_same_model => template.clone(),
+        Some(_) | None => definition::save_top_level_entries(template, &model_before, &mut model),
+    };
+    for ServiceDecision { record, .. } in &mut *decisions {
+        record.previous = record.previous.as_deref().map(|template| Arc::new(snapshot(template)));
+    }
+    let applied: BTreeSet<&ServiceName> = decisions.iter().map(|it| &it.plan.service).collect();
+    let earlier = Transition::of(&store.state, name);
+    let mut changes = vec![];
+    for (key, service) in store.state.services_of(name) {
+        if applied.contains(&key.service) {
+            continue;
+        }
+        let previous = service.previous.as_deref().map(|template| Arc::new(snapshot(template)));
+        let template = snapshot(&service.template);
+        let mut record = ServiceRecord { template, previous, ..(**service).clone() };
+        if others.removed.contains(key) {
+            record.grace = others.grace;
+        }
+        let is_dropped = others.removed.contains(key) || earlier.is_retiring(&key.service);
+        let stays = others.transition.is_retiring(&key.service) && is_in_use(store, key);
+        if is_dropped
+            && !stays
+            && !matches!(record.desired_state, DesiredState::DeleteService { .. })
+        {
+            record.desired_state = DesiredState::DeleteService { volumes: false };
+        }
+        if record != **service {
+            changes.push(Change::Service(key.clone(), Some(Arc::new(record))));
+        }
+    }
+    others.transition.add_to(&mut model);
+    (model, changes)
+}
+
+/// How the dependents of replaced services restart. A migration and the update of a group may take long, so the dependents
+/// then keep running until the update is done. `spec` is the new project, which may not be decoded yet.
+fn pace_of_dependents(
+    spec: Option<&ExtendedProject>,
+    replaced: &BTreeSet<ServiceName>,
+    awaits_migrations: bool,
+) -> Pace {
     let groups = spec.map(|project| project.groups()).unwrap_or_default();
-    if groups.values().all(|services| services.is_disjoint(replaced)) {
+    if !awaits_migrations && groups.values().all(|services| services.is_disjoint(replaced)) {
         Pace::AtOnce
     } else {
         Pace::AfterDependencies

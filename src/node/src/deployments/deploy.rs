@@ -120,8 +120,8 @@ pub(crate) fn deploy(
         orphans(store, project, &request.disabled_by_profile, request.remove_orphans);
     removed.extend(obsolete_init_containers(store, project, &selected));
     let (networks, volumes) = new_networks_and_volumes(store, project);
-    let inactive = &request.disabled_by_profile;
-    let next = NextVersion { store, project, inactive, decisions: &decisions, removed: &removed };
+    let next = NextVersion::new(store, project, &request.disabled_by_profile, &decisions, &removed);
+    let takeovers = next.takeovers();
     let mut model = parsed_compose.model_without_services.clone();
     let (data, empty_starts) = plan_data(&next, &selected, &orphans, request, &mut model);
     Provenance::keep_newer(&mut model, current.as_ref().map(|it| &*it.model));
@@ -167,6 +167,7 @@ pub(crate) fn deploy(
             uses_mesh,
             grace: request.grace,
             secrets: secret_changes(store, &name, request)?,
+            takeovers,
         };
         apply(store, &name, deployment, decisions, &removed, now);
         report_empty_starts(store, &name, empty_starts, now);

@@ -5,14 +5,16 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::{
-    Change, ClusterState, DesiredState, RevisionKey, RevisionRecord, ServiceRecord, Stage, Template,
+    Change, ClusterState, RevisionKey, RevisionRecord, ServiceRecord, Stage, Template,
 };
 use fizz_compose::diff;
 use fizz_model::{ContentHash, ProjectName, ServiceName};
 use serde_json::Value;
 
 use super::live_settings::has_other_settings;
-use crate::{Now, sources::AutomaticRollout, store::Store};
+use crate::{
+    Now, projects::transition::deployed_services, sources::AutomaticRollout, store::Store,
+};
 
 /// The number of versions of a deployment that are kept.
 const REVISIONS_KEPT_MAX: usize = 10;
@@ -29,15 +31,6 @@ pub(super) fn current_revision<'a>(
     let mut newest = state.revisions_of(name).filter(|(key, _)| key.version >= version);
     let (key, revision) = newest.next()?;
     (key.version == version && newest.next().is_none()).then_some((key, &**revision))
-}
-
-/// The services of a project that are not being deleted.
-pub(super) fn deployed_services<'a>(
-    state: &'a ClusterState,
-    name: &'a ProjectName,
-) -> impl Iterator<Item = (&'a ServiceName, &'a ServiceRecord)> {
-    let services = state.services_of(name).map(|(key, record)| (&key.service, &**record));
-    services.filter(|(_, it)| !matches!(it.desired_state, DesiredState::DeleteService { .. }))
 }
 
 /// Writes the revision of the current version again, with the deployment's source. It keeps its key, which snapshots name.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{DesiredState, ServiceRecord, Template};
+use fizz_cluster::state::{ServiceRecord, Template};
 use fizz_model::{ServiceKey, spec::ExtendedService};
 
 use super::{
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     DeploymentPlan, MigrateToMeshRequest, Now, Refusal, Response, preflight, projects::definition,
-    store::Store,
+    projects::transition::Transition, store::Store,
 };
 
 /// Moves a deployment's networks to the mesh. The containers of each service are replaced by a normal
@@ -38,10 +38,9 @@ pub(crate) fn migrate(
     if let Some(reason) = mesh_unavailable_reason(store) {
         return Err(Refusal::Conflict(reason));
     }
+    let transition = Transition::of(&store.state, name);
     let services = store.state.services_of(name);
-    let services = services.filter(|(_, service)| {
-        !matches!(service.desired_state, DesiredState::DeleteService { .. })
-    });
+    let services = services.filter(|(key, service)| !transition.drops(&key.service, service));
     let services: Vec<(ServiceKey, Arc<ServiceRecord>)> =
         services.map(|(key, service)| (key.clone(), Arc::clone(service))).collect();
     let spec = store.projects.get(name).map(|parsed| parsed.spec.clone());
@@ -76,6 +75,7 @@ pub(crate) fn migrate(
         uses_mesh: true,
         grace: None,
         secrets: vec![],
+        takeovers: vec![],
     };
     apply(store, name, new_deployment, decisions, &[], now);
     Ok(Response::Planned(Box::new(planned)))

@@ -5,12 +5,13 @@ use fizz_model::{ProjectName, ServiceKey, ServiceName};
 use serde_json::Value;
 
 use super::{
-    decision::ServiceDecision,
-    history::{current_revision, deployed_services},
-    planned_services::planned_service,
+    decision::ServiceDecision, history::current_revision, planned_services::planned_service,
 };
 use crate::{
-    projects::definition,
+    projects::{
+        definition,
+        transition::{Transition, deployed_services},
+    },
     sources::{AutomaticRollout, Provenance, standing_failure},
     store::Store,
 };
@@ -44,8 +45,10 @@ impl Novelty {
         {
             return Self::NewVersion;
         }
-        let current: Value = deployment.model.parse().unwrap_or_default();
+        let mut current: Value = deployment.model.parse().unwrap_or_default();
         let mut next = definition::without_services(model);
+        Transition::remove_from(&mut current);
+        Transition::remove_from(&mut next);
         let is_automatic =
             AutomaticRollout::of(&next.to_string(), deployment.version + 1).is_some();
         let running = Provenance::of(&deployment.model).filter(|_| is_automatic);

@@ -206,9 +206,24 @@ fn owner_of(
             service.desired_state == DesiredState::Run && service.replicas != 0
         });
         // All services of the project itself will run after the deployment.
-        let is_owner = if key.project == service.project { key != *service } else { is_running };
+        let is_owner = if key.project == service.project {
+            key != *service && !is_retiring(store, &key) && !is_retiring(store, service)
+        } else {
+            is_running
+        };
         is_owner.then_some(key)
     })
+}
+
+/// Whether a service is retiring. Its successor then waits for its ports.
+fn is_retiring(store: &Store, key: &ServiceKey) -> bool {
+    let parsed = store.projects.get(&key.project);
+    parsed.is_some_and(|parsed| parsed.version.transition.is_retiring(&key.service))
+}
+
+/// Whether two services publish the same port on all nodes.
+pub(crate) fn publish_same_port(first: &ServiceSpec, second: &ServiceSpec) -> bool {
+    ports(first).any(|own| ports(second).any(|other| conflicts_with(own, other)))
 }
 
 /// The published ports of a service that uses the mesh, except those whose number the runtime or the node chooses.

@@ -33,6 +33,7 @@ use super::{
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
+    skipped_migrations::skip_migrations,
 };
 use crate::{
     DataChange, DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
@@ -115,25 +116,30 @@ fn has_only_canaries(store: &Store, key: &ServiceKey) -> bool {
 
 /// What a rollback does to the data of the project.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RollbackData {
-    Keep,
+pub(crate) enum RollbackMode {
+    /// Only the migrations of the target version may change the data.
+    Plain,
+    /// Those migrations do not run.
+    WithoutMigrations,
     /// The data returns to its snapshots from the end of the target version.
-    Revert,
+    WithData,
 }
 
 /// Rolls back a deployment, or one of its services.
 pub(crate) fn roll_back(
     store: &mut Store,
     request: &RollbackRequest,
-    data: RollbackData,
+    mode: RollbackMode,
     now: Now,
 ) -> Result<Response, Refusal> {
     let name = &request.project;
     refuse_during_removal(store, name)?;
     let deployment = deployment_at_version(store, name, request.if_version)?;
-    let (target, record) = match data {
-        RollbackData::Keep => rollback_target(&store.state, request)?,
-        RollbackData::Revert => target_with_data(&store.state, request)?,
+    let (target, record) = match mode {
+        RollbackMode::Plain | RollbackMode::WithoutMigrations => {
+            rollback_target(&store.state, request)?
+        }
+        RollbackMode::WithData => target_with_data(&store.state, request)?,
     };
     let services =
         record.services.iter().map(|(name, template)| (name.clone(), &*template.definition));
@@ -160,9 +166,11 @@ pub(crate) fn roll_back(
     let applied = decisions.iter().map(|decision| decision.plan.service.clone()).collect();
     removed.extend(obsolete_init_containers(store, &target_spec, &applied));
     check_rollback(store, &target_spec, &decisions, deployment.overlay)?;
-    let project = &target_spec;
-    let next =
-        NextVersion { store, project, inactive: &[], decisions: &decisions, removed: &removed };
+    if mode == RollbackMode::WithoutMigrations {
+        skip_migrations(store, &target_spec, &mut decisions)?;
+    }
+    let next = NextVersion::new(store, &target_spec, &[], &decisions, &removed);
+    let takeovers = next.takeovers();
     let mut plan = DeploymentPlan {
         version_before: deployment.version,
         version: deployment.version + 1,
@@ -177,7 +185,7 @@ pub(crate) fn roll_back(
         plan.warnings.extend(lost_network_warnings(store, &target_spec, &applied));
     }
     let mut reverts = vec![];
-    if data == RollbackData::Revert {
+    if mode == RollbackMode::WithData {
         let snapshots = snapshots_of_version(&store.state, (&target, &record))?;
         reverts = plan_data(store, &target, &snapshots, (&decisions, &removed), &mut plan, now)?;
         abandon_later_versions(&mut decisions);
@@ -200,6 +208,7 @@ pub(crate) fn roll_back(
         uses_mesh: deployment.overlay,
         grace: None,
         secrets: vec![],
+        takeovers,
     };
     apply(store, name, next, decisions, &removed, now);
     Ok(Response::Planned(Box::new(plan)))

@@ -51,7 +51,7 @@ pub(crate) fn completed_migrations(store: &Store, key: &ServiceKey) -> BTreeSet<
     completed_containers(store, key).iter().map(|container| container.id).collect()
 }
 
-/// The slots of a migration that have completed, and whose containers are gone.
+/// The slots of a migration that have completed or were skipped, and need no container.
 fn saved_slots(store: &Store, key: &ServiceKey, service: &ServiceRecord) -> BTreeSet<Slot> {
     if service.completed_job_slots.is_empty()
         || service.desired_state != DesiredState::Run
@@ -60,8 +60,11 @@ fn saved_slots(store: &Store, key: &ServiceKey, service: &ServiceRecord) -> BTre
         return BTreeSet::new();
     }
     let mut slots = service.completed_job_slots.clone();
+    // The slot may have been saved while another part of the cluster started a run, which then decides.
     for container in replica_containers(store, key) {
-        slots.remove(&container.slot);
+        if container.state.is_up() && container.matches_template(&service.template) {
+            slots.remove(&container.slot);
+        }
     }
     slots
 }

@@ -4,10 +4,13 @@
 pub(super) mod definition;
 mod definition_cache;
 mod disjoint_sets;
+pub(super) mod migrations;
 pub(super) mod parsed_compose;
 pub(super) mod parsed_project;
 pub(super) mod placements;
 pub(super) mod renames;
+pub(super) mod transition;
+pub(super) mod version_facts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -24,6 +24,8 @@ use super::{
     definition_cache::DefinitionCache,
     disjoint_sets::DisjointSets,
     renames::{Rename, stored_renames},
+    transition::Transition,
+    version_facts::VersionFacts,
 };
 
 /// A parsed deployment with its placement rules. A deploy request computes it to plan its changes, and the node keeps
@@ -53,6 +55,8 @@ pub(crate) struct ParsedProject {
     readers: Arc<BTreeMap<ServiceName, Vec<ServiceName>>>,
     /// The pairs of services that never run at once. A planned project has none.
     pub(crate) renames: Arc<BTreeSet<Rename>>,
+    /// What the stages of its version follow from. A planned project has nothing of it.
+    pub(crate) version: Arc<VersionFacts>,
     /// The inputs from which everything but `other_templates` is computed.
     inputs: ParseInputs,
 }
@@ -104,9 +108,15 @@ impl ParsedProject {
         let reusable = reusable.map(|parsed| &parsed.other_templates);
         let other_templates = other_templates(state, name, definitions, reusable);
         let inputs = ParseInputs::of(state, name, deployment);
-        let renames = Arc::new(stored_renames(&deployment.model));
+        let transition = Transition::of(state, name);
+        let mut renames = stored_renames(&deployment.model);
+        renames.extend(transition.renames().filter(|it| inputs.templates.contains_key(&it.old)));
+        let renames = Arc::new(renames);
+        let earlier_version = previous.as_ref().map(|parsed| Arc::clone(&parsed.version));
         if let Some(previous) = previous.filter(|parsed| parsed.inputs == inputs) {
-            return Some(Self { other_templates, renames, ..previous });
+            let version =
+                VersionFacts::find(state, &previous.spec, transition, earlier_version.as_deref());
+            return Some(Self { other_templates, renames, version, ..previous });
         }
         let templates = &inputs.templates;
         let specs =
@@ -134,8 +144,9 @@ impl ParsedProject {
             Some((name.clone(), rules?))
         });
         let rules = rules.collect();
+        let version = VersionFacts::find(state, &spec, transition, earlier_version.as_deref());
         let parsed = Self::new(spec, rules, local_image_services, deployment.overlay);
-        Some(Self { other_templates, renames, inputs, ..parsed })
+        Some(Self { other_templates, renames, version, inputs, ..parsed })
     }
 
     /// Parses the specs of a planned deployment. `images` are the images that its services are pinned to.
@@ -168,6 +179,7 @@ impl ParsedProject {
         let parsed = Self {
             standby_services: Arc::default(),
             renames: Arc::default(),
+            version: Arc::default(),
             other_templates: BTreeMap::new(),
             colocation_groups: Arc::new(colocation_groups(&spec, &rules, uses_mesh)),
             services_by_path: Arc::new(services_by_path(&rules)),

@@ -11,8 +11,7 @@ use std::{
 };
 
 use fizz_cluster::state::{
-    Change, ClusterState, DesiredState, MountedSecret, SealedSecret, SecretPath, ServiceRecord,
-    Template,
+    Change, ClusterState, MountedSecret, SealedSecret, SecretPath, ServiceRecord, Template,
 };
 use fizz_compose::{decode::SECRET_VERSION, suggest};
 use fizz_model::{
@@ -24,7 +23,7 @@ use serde_json::Value;
 use super::wrapping::{require_secrets_lock_key, wrap_secret};
 use crate::{
     DeployRequest, EXTERNAL_SECRETS, FieldError, Now, ParsedCompose, Refusal, projects::definition,
-    store::Store,
+    projects::transition::deployed_services, store::Store,
 };
 
 /// The changes that store the secrets of a deployment request, if they differ from the stored ones.
@@ -296,11 +295,8 @@ fn services_with_secret(
         }
         let model: Value = deployment.model.parse().ok()?;
         let keys = keys_of(&model, name);
-        let services = state.services_of(project).filter(|(_, record)| {
-            !matches!(record.desired_state, DesiredState::DeleteService { .. })
-                && is_selected(record, &keys)
-        });
-        let services: BTreeSet<_> = services.map(|(key, _)| key.service.clone()).collect();
+        let services = deployed_services(state, project).filter(|(_, it)| is_selected(it, &keys));
+        let services: BTreeSet<_> = services.map(|(service, _)| service.clone()).collect();
         (!services.is_empty()).then(|| (project.clone(), services))
     });
     services_by_project.collect()
@@ -343,7 +339,6 @@ pub fn deployments_for_rotation(
         for key in &keys {
             model["secrets"][key][SECRET_VERSION] = version.to_string().into();
         }
-        let records = state.services_of(&project);
         // An orphaned service may have given its name to an import, and a model can't have both.
         let imports = model["x-fizz"]["import"].clone();
         let is_service = |name: &ServiceName| imports.get(name.as_str()).is_none();
@@ -351,13 +346,10 @@ pub fn deployments_for_rotation(
         if services.is_empty() {
             return None;
         }
-        let records = records.filter(|(key, record)| {
-            is_service(&key.service)
-                && !matches!(record.desired_state, DesiredState::DeleteService { .. })
-        });
-        let definitions = records.map(|(key, record)| {
+        let records = deployed_services(state, &project).filter(|(name, _)| is_service(name));
+        let definitions = records.map(|(name, record)| {
             let definition = record.template.definition.parse().unwrap_or_default();
-            (key.service.to_string(), definition)
+            (name.to_string(), definition)
         });
         model["services"] = Value::Object(definitions.collect());
         let request = ParsedCompose::parse(&model).map(|parsed_compose| DeployRequest {

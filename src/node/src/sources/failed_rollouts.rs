@@ -8,7 +8,7 @@ use fizz_model::ProjectName;
 use super::{AutomaticRollout, failures::REASON_CHARS_MAX};
 use crate::{
     Now, Refusal, RollbackRequest,
-    deployments::rollout::{RollbackData, roll_back},
+    deployments::rollout::{RollbackMode, roll_back},
     store::Store,
 };
 
@@ -36,7 +36,7 @@ pub(super) fn fail_rollout(
     };
     let mut returned_to = None;
     if rollout.fallback.is_some() {
-        match roll_back(store, &request, RollbackData::Keep, now) {
+        match roll_back(store, &request, RollbackMode::Plain, now) {
             Ok(_) => returned_to = rollout.fallback,
             Err(refusal) => reason = format!("{reason}; it can't be rolled back: {refusal}"),
         }

@@ -13,7 +13,7 @@ use fizz_model::{
 use serde_json::{Value, json};
 
 use super::{AutomaticRollout, next_failure, provenance::read_key};
-use crate::{BaseView, DeployRequest, FieldError};
+use crate::{BaseView, DeployRequest, FieldError, projects::transition::deployed_services};
 
 /// The key of a model under which each updated service has the image that its Compose file names.
 const ORIGINALS: &str = "x-updated-images";
@@ -235,11 +235,8 @@ impl<'a> FollowedImage<'a> {
     pub fn updated_model(&self, newer: &KnownImage) -> Option<(Value, String)> {
         let state = &self.view.state;
         let mut model: Value = state.deployments().get(self.project)?.model.parse().ok()?;
-        let kept = state
-            .services_of(self.project)
-            .filter(|(_, it)| !matches!(it.desired_state, DesiredState::DeleteService { .. }));
-        for (key, record) in kept {
-            model["services"][key.service.as_str()] = record.template.definition.parse().ok()?;
+        for (service, record) in deployed_services(state, self.project) {
+            model["services"][service.as_str()] = record.template.definition.parse().ok()?;
         }
         let (name, tag) = split_tag(self.image);
         let image =

@@ -314,6 +314,9 @@ fn a_rollback_removes_init_containers_that_the_old_version_lacks() {
         assert_eq!(harness.running(), ["shop-web-1", "shop-web-pre_start-1-1"]);
         revert(&mut harness);
         harness.advance(10_000);
+        assert_eq!(harness.running(), ["shop-web-1", "shop-web-pre_start-1-1"]);
+        harness.exit_container("shop-web-pre_start-1-1", 0);
+        harness.advance(10_000);
         assert_eq!(
             (harness.running(), init_services(&harness)),
             (vec!["shop-web-1".into()], vec![FIRST.into()])

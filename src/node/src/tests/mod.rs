@@ -40,6 +40,7 @@ mod undo;
 mod superseded;
 mod plans;
 mod updates;
+mod versions;
 mod volumes;
 mod dependencies;
 mod health_checks;

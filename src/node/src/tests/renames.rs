@@ -59,6 +59,7 @@ fn the_new_service_waits_through_crashes_and_reboots_until_the_old_one_is_gone()
 
     harness.hang_stops();
     up_with(&mut harness, json!({"postgres": writer()}), |request| request.remove_orphans = true);
+    harness.advance(1);
     assert_eq!(harness.running(), OLD);
     harness.finish_stops();
     assert_eq!(harness.running(), NEW);
@@ -90,11 +91,13 @@ fn the_old_service_does_not_start_again_beside_the_new_one() {
 fn a_rollback_to_a_version_with_both_starts_only_one() {
     let mut harness = renamed();
     up_with(&mut harness, json!({"postgres": writer()}), |request| request.remove_orphans = true);
+    harness.advance(1);
     harness.roll_back(None, Some(2)).unwrap();
     assert_eq!(harness.running(), NEW);
     assert!(harness.stuck_reason("db").contains("until postgres has stopped"));
     harness.hang_stops();
     harness.roll_back(None, Some(1)).unwrap();
+    harness.advance(1);
     assert_eq!(harness.running(), NEW);
     harness.finish_stops();
     assert_eq!(harness.running(), OLD);

@@ -102,12 +102,14 @@ fn a_rollback_of_a_deployment_reverts_added_and_removed_services() {
             request.remove_orphans = true;
         })
         .unwrap();
+    harness.advance(10_000);
     assert_eq!(harness.running(), ["shop-new-1", "shop-web-1"]);
     let refused = harness.roll_back(Some("new"), Some(1));
     assert!(
         matches!(&refused, Err(Refusal::Conflict(reason)) if reason.contains("has no service `new`"))
     );
     harness.roll_back(None, None).unwrap();
+    harness.advance(10_000);
     assert_eq!(harness.running(), ["shop-old-1", "shop-web-1"]);
 }
 

@@ -87,7 +87,7 @@ fn an_old_container_that_crashes_is_restarted_while_the_new_one_waits() {
     harness.exit_container("shop-web-1", 1);
     harness.advance(10_000);
     assert_eq!(harness.running(), ["shop-db-1", "shop-web-1"]);
-    assert_eq!(harness.images("web"), ["web:1", "web:2"]);
+    assert_eq!(harness.images("web"), ["web:1"]);
 }
 
 #[test]

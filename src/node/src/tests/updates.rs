@@ -46,7 +46,7 @@ fn the_old_revision_runs_until_the_dependencies_of_the_new_one_are_ready() {
     harness.up(web_with_migration("2"));
     assert_eq!(
         (harness.running(), harness.images("web")),
-        (vec!["shop-web-1".into()], vec!["web:1".into(), "web:2".into()])
+        (vec!["shop-web-1".into()], vec!["web:1".into()])
     );
     harness.exit_immediately("migrate", 0);
     harness.up_again();

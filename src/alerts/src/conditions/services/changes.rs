@@ -78,6 +78,7 @@ impl Service<'_> {
             && (self.is_moving()
                 || makes_snapshot
                 || runs_job
+                || self.view.is_migration_running(self.key)
                 || self.awaited_dependency().is_some())
         {
             return COPY_TIME_MAX;

@@ -55,6 +55,15 @@ pub enum NoticeKind {
         /// How many they are.
         count: u64,
     },
+    /// A migration of a rollback has failed, and the services were restored anyway.
+    MigrationFailed {
+        /// The migration.
+        service: ServiceName,
+        /// The number of the version that the rollback is.
+        version: u64,
+        /// Why it has failed.
+        cause: String,
+    },
 }
 
 /// What has gone wrong with the backups of some data.
@@ -87,6 +96,7 @@ impl NoticeKind {
             Self::HookFailed { .. } | Self::Backups(_) | Self::FilesKept { .. } => {
                 EncodingVersion(15)
             }
+            Self::MigrationFailed { .. } => EncodingVersion(16),
         }
     }
 }
@@ -111,6 +121,7 @@ enum KindEncoding {
     RepositoryDamaged(String, String),
     RepositoryRepaired(String),
     FilesKept(List<String>, u64),
+    MigrationFailed(String, u64, String),
 }
 
 impl From<&NoticeRecord> for NoticeEncoding {
@@ -141,6 +152,9 @@ impl From<&NoticeRecord> for NoticeEncoding {
                 }
                 NoticeKind::FilesKept { paths, count } => {
                     KindEncoding::FilesKept(List(paths), count)
+                }
+                NoticeKind::MigrationFailed { service, version, cause } => {
+                    KindEncoding::MigrationFailed(service.to_string(), version, cause)
                 }
             },
             is_acknowledged: notice.is_acknowledged,
@@ -176,6 +190,9 @@ impl NoticeEncoding {
                 }
                 KindEncoding::FilesKept(paths, count) => {
                     NoticeKind::FilesKept { paths: paths.0, count }
+                }
+                KindEncoding::MigrationFailed(service, version, cause) => {
+                    NoticeKind::MigrationFailed { service: service.parse()?, version, cause }
                 }
             },
             is_acknowledged: self.is_acknowledged,

@@ -353,11 +353,16 @@ fn notices() -> [Change; 2] {
     })
 }
 
-fn notices_of_services() -> [Change; 2] {
+fn notices_of_services() -> [Change; 3] {
     use crate::state::{NoticeKind, NoticeRecord};
     let kinds = [
         NoticeKind::HookFailed { service: "s".parse().unwrap(), cause: "no".to_owned() },
         NoticeKind::FilesKept { paths: vec!["f".to_owned()], count: 2 },
+        NoticeKind::MigrationFailed {
+            service: "s".parse().unwrap(),
+            version: 3,
+            cause: "no".into(),
+        },
     ];
     kinds.map(|kind| {
         let notice = NoticeRecord {
@@ -546,6 +551,7 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "0f031d016e820203e807010109040101700176010205026f6b00",
         "0f031d016e820203e80701010904010170000102020173026e6f00",
         "0f031d016e820203e80701010904010170000102060101660200",
+        "10031d016e820203e8070101090401017000010207017303026e6f00",
         "0f032b0170820203e807010109040101056740683a720302762a010163010164022f66010002010103",
         "0f072e056740683a72820203e8070101090401010302762a0000",
         "0f032b0170820203e807010109040101056740683a720202762a010163010164022f66060002010103",

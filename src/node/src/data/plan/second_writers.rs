@@ -13,7 +13,10 @@ use crate::{
         Access, accesses, accesses_of_service, or_all_of, should_run, written_by_both,
     },
     deployments::{decision::ServiceDecision, init::is_init_container_of},
-    projects::renames::{Rename, renames_in, stored_renames},
+    projects::{
+        renames::{Rename, renames_in, stored_renames},
+        transition::Transition,
+    },
     store::Store,
 };
 
@@ -25,9 +28,22 @@ pub(crate) struct NextVersion<'a> {
     pub(crate) inactive: &'a [ServiceName],
     pub(crate) decisions: &'a [ServiceDecision],
     pub(crate) removed: &'a [ServiceKey],
+    /// The transition to the version that is deployed now.
+    transition: Transition,
 }
 
-impl NextVersion<'_> {
+impl<'a> NextVersion<'a> {
+    pub(crate) fn new(
+        store: &'a Store,
+        project: &'a ProjectSpec,
+        inactive: &'a [ServiceName],
+        decisions: &'a [ServiceDecision],
+        removed: &'a [ServiceKey],
+    ) -> Self {
+        let transition = Transition::of(&store.state, &project.name);
+        Self { store, project, inactive, decisions, removed, transition }
+    }
+
     /// The pairs of services that must not run at once. `models` are those that the version is made from: a stored model
     /// comes with its orphans, so only its own pairs tell that they were not in the file.
     pub(crate) fn renames(&self, models: &[&Value]) -> BTreeSet<Rename> {
@@ -44,6 +60,21 @@ impl NextVersion<'_> {
         }
         renames.retain(|rename| self.stays(&rename.new) && self.stays(&rename.old));
         renames.into_iter().map(|rename| self.with_precedence(rename)).collect()
+    }
+
+    /// The pairs of a service that this version drops, and one that takes over its data.
+    pub(crate) fn takeovers(&self) -> Vec<Rename> {
+        let deployment = self.store.state.deployments().get(&self.project.name);
+        let stored = deployment.map(|deployment| stored_renames(&deployment.model));
+        let mut takeovers = vec![];
+        for rename in stored.into_iter().flatten().chain(self.new_renames()) {
+            match (self.stays(&rename.new), self.stays(&rename.old)) {
+                (true, false) => takeovers.push(rename),
+                (false, true) => takeovers.push(rename.reversed()),
+                (true, true) | (false, false) => {}
+            }
+        }
+        takeovers
     }
 
     /// Reverses a rename if only its new service should run, and the old one is started now.
@@ -120,7 +151,7 @@ impl NextVersion<'_> {
 
     fn is_deployed(&self, service: &ServiceName) -> bool {
         let record = self.store.state.services().get(&self.key(service));
-        record.is_some_and(|it| !matches!(it.desired_state, DesiredState::DeleteService { .. }))
+        record.is_some_and(|record| !self.transition.drops(service, record))
     }
 
     fn stays(&self, service: &ServiceName) -> bool {

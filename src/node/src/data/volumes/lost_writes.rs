@@ -137,6 +137,7 @@ pub(super) fn set_aside_time(store: &Store, name: &str, record: &VolumeRecord) -
         NoticeKind::StartedEmpty { .. }
         | NoticeKind::HookFailed { .. }
         | NoticeKind::FilesKept { .. }
+        | NoticeKind::MigrationFailed { .. }
         | NoticeKind::Backups(_) => false,
     });
     announced.map(|notice| notice.at).min().unwrap_or(record.since)

@@ -26,6 +26,7 @@ use crate::{
     },
     describe_data, leftover_data_name,
     store::Store,
+    versions::progress::VersionProgress,
 };
 
 /// Older releases would update the services without waiting for the copy.
@@ -234,7 +235,9 @@ pub(super) fn snapshot_tasks(store: &Store) -> Vec<VolumeTask> {
     for (key, snapshot) in store.state.snapshots().iter() {
         let name = &key.data.name;
         match snapshot.stage {
-            SnapshotStage::Pending { .. } if snapshot_node(store, key) == store.me => {
+            SnapshotStage::Pending { .. }
+                if snapshot_node(store, key) == store.me && !is_queued(store, snapshot) =>
+            {
                 pending.entry(key.time).or_default().push(name.clone());
             }
             SnapshotStage::Kept { node, .. } if node == store.me => {
@@ -270,6 +273,12 @@ pub(super) fn snapshot_tasks(store: &Store) -> Vec<VolumeTask> {
         tasks.extend(old.map(|time| task(group.clone(), VolumeAction::RemoveSnapshot { time })));
     }
     tasks
+}
+
+/// Whether a snapshot waits for a migration of an earlier version, of which it would otherwise have only a part.
+fn is_queued(store: &Store, snapshot: &SnapshotRecord) -> bool {
+    let progress = VersionProgress::of(store, &snapshot.revision.project);
+    progress.is_some_and(|progress| progress.earlier().next().is_some())
 }
 
 /// The times of the snapshots that are no longer kept. Each comes with whether its version worked.

@@ -38,6 +38,7 @@ use crate::{
     },
     leftover_data_name,
     store::Store,
+    versions::progress::runs_migration,
 };
 
 impl VolumeController {
@@ -239,6 +240,10 @@ fn group_task(
     let action = match (record.copy_to_install, record.outgoing_move()) {
         (Some(copy), _) => VolumeAction::Install { copy },
         (None, Some(moving)) if moving.phase == MovePhase::Precopy => {
+            // The services would stop afterwards, and stay stopped until the migration has ended.
+            if runs_migration(store, &moving.services) {
+                return None;
+            }
             VolumeAction::Precopy { to: moving.to, started: moving.started }
         }
         (None, Some(moving)) => {

@@ -32,6 +32,15 @@ impl Harness {
         names
     }
 
+    /// The images of the running containers, sorted.
+    pub(crate) fn running_images(&self) -> Vec<String> {
+        let containers = self.containers.iter();
+        let running = containers.filter(|(_, it)| matches!(it.state, RuntimeState::Running { .. }));
+        let mut images: Vec<String> = running.map(|(id, _)| self.images[id].clone()).collect();
+        images.sort();
+        images
+    }
+
     /// The images of a service's containers, sorted.
     pub(crate) fn images(&self, service: &str) -> Vec<String> {
         let containers = self.containers.iter().filter(|(_, it)| it.service.as_str() == service);

@@ -1,5 +1,6 @@
-//! Completed jobs whose nodes are removed from the cluster.
+//! Jobs whose nodes are drained, or removed from the cluster.
 
+use fizz_cluster::state::EncodingVersion;
 use serde_json::json;
 
 use super::cluster::Cluster;
@@ -26,4 +27,39 @@ fn a_completed_job_stays_completed_after_its_node_is_removed_and_reruns_on_reque
     cluster.request(other_node, Request::Services(project, vec![], verb));
     cluster.advance(10_000);
     assert_eq!((cluster.running().len(), cluster.start_count()), (1, 2));
+}
+
+#[test]
+fn a_drain_waits_for_a_migration_and_does_not_repeat_it() {
+    for mode in ["replicated", "replicated-job"] {
+        let mut cluster = Cluster::new(3);
+        for node in 0..3 {
+            cluster.upgrade(node, EncodingVersion::NEWEST);
+        }
+        cluster.advance(15_000);
+        let migrate = json!({"image": "migrate", "network_mode": "none", "deploy": {"mode": mode}});
+        let awaited =
+            json!({"migrate": {"condition": "service_completed_successfully", "required": true}});
+        let web = json!({"image": "web", "network_mode": "none", "depends_on": awaited});
+        cluster.up(0, json!({"migrate": migrate, "web": web}));
+        cluster.advance(6_000);
+        let [node] = cluster.running()[..] else { panic!("{}", cluster.describe()) };
+        cluster.drain(node);
+        cluster.advance(60_000);
+        assert_eq!(
+            (cluster.running(), cluster.start_count()),
+            (vec![node], 1),
+            "{}",
+            cluster.describe()
+        );
+        cluster.complete_containers(node);
+        cluster.advance(30_000);
+        assert!(!cluster.running().contains(&node), "{}", cluster.describe());
+        assert_eq!(
+            (cluster.running().len(), cluster.start_count()),
+            (1, 2),
+            "{}",
+            cluster.describe()
+        );
+    }
 }

@@ -1,0 +1,189 @@
+//! A migration ends by itself, and the earlier version stays as it is until the migrations have completed.
+
+use serde_json::json;
+
+use super::{KINDS, Kind, Shop};
+use crate::{RolloutVerb, ServiceVerb, VersionStage};
+
+const MIGRATING: &str = "db migrate:2 web:1 worker:1";
+
+fn migrating(kind: Kind) -> Shop {
+    let mut shop = Shop::deployed(kind);
+    shop.deploy(2);
+    assert_eq!((shop.running().as_str(), shop.stage()), (MIGRATING, Some(VersionStage::Migrating)));
+    shop
+}
+
+#[test]
+fn versions_queue_behind_a_migration_and_only_the_newest_is_deployed() {
+    for kind in KINDS {
+        let mut shop = migrating(kind);
+        for version in 3..=15 {
+            shop.deploy(version);
+        }
+        shop.harness.restart_daemon();
+        shop.settle();
+        assert_eq!(shop.running(), MIGRATING, "{kind:?}");
+        let behind = vec![shop.migration().parse().unwrap()];
+        assert_eq!(shop.stage(), Some(VersionStage::Queued(behind)), "{kind:?}");
+        assert_eq!(shop.serving(), [1], "{kind:?}");
+        let command = format!("`fizz -p shop kill {}`", shop.migration());
+        assert!(shop.harness.activity("shop-worker-1").contains(&command), "{kind:?}");
+
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db migrate:15 web:1 worker:1", "{kind:?}");
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db web:15 worker:15", "{kind:?}");
+        assert_eq!((shop.stage(), shop.serving()), (None, vec![15]), "{kind:?}");
+    }
+}
+
+#[test]
+fn no_change_interrupts_a_migration_or_its_database() {
+    let changes: [fn(&mut Shop); 7] = [
+        |shop| drop(shop.harness.roll_back(None, Some(1)).unwrap()),
+        |shop| shop.harness.control_rollout(RolloutVerb::Abort),
+        |shop| shop.harness.apply_verb(&[], ServiceVerb::Restart { grace: None, no_deps: false }),
+        |shop| shop.deploy_services(json!({"web": {"image": "web:3"}})),
+        |shop| shop.deploy(2),
+        |shop| {
+            let mut services = shop.services(2);
+            services["db"]["image"] = json!("db:2");
+            shop.deploy_services(services);
+        },
+        |shop| {
+            let services = shop.services(2);
+            shop.harness.deploy(services, |request| request.force_recreate = Some(7)).unwrap();
+        },
+    ];
+    for kind in KINDS {
+        for (index, change) in changes.iter().enumerate() {
+            let mut shop = migrating(kind);
+            let names = ["shop-db-1".to_owned(), format!("shop-{}-1", shop.migration())];
+            let before = names.map(|name| shop.harness.record(&name));
+            change(&mut shop);
+            shop.settle();
+            let view = shop.harness.view();
+            for record in before {
+                let now = view.state.container(record.id);
+                let is_same_run = now.is_some_and(|it| it.state_since == record.state_since);
+                assert!(is_same_run, "{kind:?}, change {index}: {now:?}");
+            }
+            assert_eq!(shop.running().matches("migrate").count(), 1, "{kind:?}, change {index}");
+        }
+    }
+}
+
+#[test]
+fn a_command_that_means_now_interrupts_a_migration() {
+    let commands: [fn(&mut Shop); 4] = [
+        |shop| shop.harness.apply_verb(&[shop.migration()], ServiceVerb::Kill("KILL".into())),
+        |shop| shop.harness.apply_verb(&[], ServiceVerb::Stop(None)),
+        |shop| shop.harness.down_services(&[shop.migration()]),
+        |shop| shop.harness.down(),
+    ];
+    for kind in KINDS {
+        for (index, command) in commands.iter().enumerate() {
+            let mut shop = migrating(kind);
+            shop.deploy(3);
+            command(&mut shop);
+            shop.settle();
+            assert!(!shop.running().contains("migrate:2"), "{kind:?}, command {index}");
+            assert_eq!(
+                shop.running().contains("migrate:3"),
+                index == 0,
+                "{kind:?}, command {index}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_timeout_of_a_migration_ends_the_queue() {
+    let mut shop = Shop::deployed(Kind::PreDeploy);
+    let mut services = shop.services(2);
+    services["migrate"]["x-fizz"]["job"]["timeout"] = json!("70s");
+    shop.deploy_services(services);
+    shop.deploy(3);
+    assert_eq!(shop.running(), MIGRATING);
+    shop.settle();
+    assert_eq!(shop.running(), "db migrate:3 web:1 worker:1");
+}
+
+#[test]
+fn a_failed_migration_leaves_the_earlier_version_which_still_recovers() {
+    for kind in KINDS {
+        let mut shop = migrating(kind);
+        shop.end_migration(1);
+        let stage = shop.harness.view().version_stage(&"shop".parse().unwrap()).unwrap();
+        assert!(stage.failure.unwrap().starts_with(shop.migration()), "{kind:?}");
+        shop.harness.exit_container("shop-web-1", 1);
+        shop.harness.remove_externally("shop-worker-1");
+        shop.settle();
+        assert_eq!(shop.running(), "db web:1 worker:1", "{kind:?}");
+        shop.harness.reboot();
+        shop.settle();
+        assert_eq!(
+            (shop.running().as_str(), shop.serving()),
+            ("db web:1 worker:1", vec![1]),
+            "{kind:?}"
+        );
+    }
+}
+
+#[test]
+fn a_stopped_service_starts_only_after_the_migration_or_on_request() {
+    for kind in KINDS {
+        let mut shop = Shop::deployed(kind);
+        shop.harness.apply_verb(&[], ServiceVerb::Stop(None));
+        for version in [2, 3] {
+            let mut services = shop.services(version);
+            services["worker"] = shop.services(1)["worker"].take();
+            shop.deploy_services(services);
+            assert_eq!(shop.running(), "db migrate:2", "{kind:?}");
+        }
+        shop.harness.apply_verb(&["worker"], ServiceVerb::Start);
+        assert_eq!(shop.running(), "db migrate:2 worker:1", "{kind:?}");
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db migrate:3 worker:1", "{kind:?}");
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db web:3 worker:1", "{kind:?}");
+    }
+}
+
+#[test]
+fn what_a_migration_depends_on_is_updated_before_it() {
+    for kind in KINDS {
+        let mut shop = Shop::deployed(kind);
+        let mut services = shop.services(2);
+        services["db"]["image"] = json!("db:2");
+        shop.deploy_services(services);
+        assert_eq!(shop.running(), "db:2 migrate:2 web:1 worker:1", "{kind:?}");
+    }
+}
+
+#[test]
+fn a_dependent_with_restart_serves_while_its_dependency_waits_for_the_migration() {
+    let with_proxy = |shop: &Shop, version| {
+        let mut services = shop.services(version);
+        let worker = json!({"condition": "service_started", "required": true, "restart": true});
+        services["proxy"] =
+            json!({"image": "proxy", "restart": "always", "depends_on": {"worker": worker}});
+        services
+    };
+    let mut shop = Shop::deployed(Kind::PreDeploy);
+    shop.deploy_services(with_proxy(&shop, 1));
+    shop.deploy_services(with_proxy(&shop, 2));
+    assert_eq!(shop.running(), "db migrate:2 proxy web:1 worker:1");
+    shop.end_migration(0);
+    assert_eq!(shop.running(), "db proxy web:2 worker:2");
+    assert_eq!(shop.harness.start_count("shop-proxy-1"), 2);
+}
+
+#[test]
+fn a_server_that_becomes_a_migration_is_replaced() {
+    let mut shop = Shop::deployed(Kind::Dependency);
+    shop.deploy_services(json!({"migrate": {"image": "server"}, "web": {"image": "web:0"}}));
+    shop.deploy(2);
+    assert_eq!(shop.running(), "db migrate:2 web:0 worker:2");
+}

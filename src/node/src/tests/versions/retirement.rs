@@ -1,0 +1,154 @@
+//! A service that a version drops serves until its successor is ready.
+
+use serde_json::{Value, json};
+
+use super::{Kind, Shop};
+use crate::VersionStage;
+
+/// The shop with a routed service of this name and with these keys in place of `web`.
+fn services(shop: &Shop, version: u32, name: &str, keys: &Value) -> Value {
+    let mut services = shop.services(version);
+    let mut web = services.as_object_mut().unwrap().remove("web").unwrap();
+    web["x-fizz"]["http"] = json!([{"port": 80}]);
+    web["image"] = json!(format!("{name}:{version}"));
+    web.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
+    services[name] = web;
+    services
+}
+
+/// `web` serves version 2, and version 3 renames it. Its migration runs.
+fn renamed(kind: Kind, name: &str, keys: &Value) -> Shop {
+    let mut shop = Shop::deployed(kind);
+    shop.deploy_services(services(&shop, 2, "web", keys));
+    shop.end_migration(0);
+    shop.deploy_services(services(&shop, 3, name, keys));
+    assert_eq!(shop.running(), "db migrate:3 web:2 worker:2", "{kind:?} {keys}");
+    shop
+}
+
+fn routed_service(shop: &Shop) -> String {
+    let view = shop.harness.view();
+    let routes = view.http_routes();
+    let mut used = routes.iter().filter(|route| route.shadowed_by.is_none());
+    let service = used.next().unwrap().service.service.to_string();
+    assert!(used.next().is_none());
+    service
+}
+
+fn is_deployed(shop: &Shop, name: &str) -> bool {
+    shop.harness.view().state.services().iter().any(|(key, _)| key.service.as_str() == name)
+}
+
+fn exclusive_keys() -> [Value; 3] {
+    [
+        json!({"volumes": [{"type": "volume", "source": "data", "target": "/data"}]}),
+        json!({"ports": [{"target": 80, "published": "8080", "protocol": "tcp"}]}),
+        json!({"container_name": "shop"}),
+    ]
+}
+
+#[test]
+fn the_route_moves_only_once_the_successor_has_rolled_out() {
+    for kind in [Kind::PreDeploy, Kind::Dependency] {
+        // Of two services with the same route, the first in the alphabet would get it.
+        for name in ["site", "www"] {
+            let mut shop = renamed(kind, name, &json!({}));
+            shop.harness.set_healthy(name, false);
+            shop.end_migration(0);
+            assert!(shop.running().contains("web:2") && shop.running().contains(name));
+            assert_eq!(
+                (routed_service(&shop), shop.stage()),
+                ("web".into(), Some(VersionStage::Replacing))
+            );
+
+            shop.harness.hang_stops();
+            shop.harness.set_healthy(name, true);
+            shop.settle();
+            assert_eq!(
+                (routed_service(&shop), shop.stage()),
+                (name.into(), Some(VersionStage::Retiring))
+            );
+            shop.harness.finish_stops();
+            shop.settle();
+            assert!(!is_deployed(&shop, "web"));
+            assert_eq!((shop.stage(), shop.serving()), (None, vec![3]));
+
+            shop.deploy_services(services(&shop, 3, name, &json!({})));
+            let view = shop.harness.view();
+            assert_eq!(view.state.deployments().iter().next().unwrap().1.version, 3);
+        }
+    }
+}
+
+#[test]
+fn a_failed_version_leaves_the_service_running_through_crashes_pushes_and_the_rollback() {
+    for keys in exclusive_keys().iter().chain([&json!({})]) {
+        let mut shop = renamed(Kind::PreDeploy, "site", keys);
+        shop.end_migration(1);
+        shop.harness.reboot();
+        shop.settle();
+        assert_eq!(shop.running(), "db web:2 worker:2", "{keys}");
+        shop.harness.clear_log();
+        shop.deploy_services(services(&shop, 4, "front", keys));
+        shop.end_migration(1);
+        assert_eq!(routed_service(&shop), "web", "{keys}");
+
+        shop.harness.roll_back(None, Some(2)).unwrap();
+        shop.settle();
+        shop.end_migration(1);
+        assert_eq!((shop.running().as_str(), shop.stage()), ("db web:2 worker:2", None), "{keys}");
+        assert!(!shop.harness.log().iter().any(|line| line.starts_with("stop")), "{keys}");
+        assert!(!is_deployed(&shop, "site") && !is_deployed(&shop, "front"), "{keys}");
+    }
+}
+
+#[test]
+fn a_service_with_the_same_data_port_or_name_stops_only_when_nothing_else_is_missing() {
+    for keys in exclusive_keys() {
+        let mut shop = renamed(Kind::PreDeploy, "site", &keys);
+        assert!(shop.harness.view().stuck.is_empty(), "{keys}");
+        shop.harness.hang_stops();
+        shop.end_migration(0);
+        assert!(!shop.running().contains("site"), "{keys}");
+        assert!(shop.harness.view().stuck.is_empty(), "{keys}: {:?}", shop.harness.view().stuck);
+        shop.harness.finish_stops();
+        shop.settle();
+        assert_eq!((shop.running().as_str(), shop.stage()), ("db site:3 worker:3", None), "{keys}");
+    }
+}
+
+#[test]
+fn a_service_with_the_same_data_stays_while_the_image_of_its_successor_is_missing() {
+    let [data, ..] = exclusive_keys();
+    let mut shop = Shop::deployed(Kind::PreDeploy);
+    shop.harness.exit_immediately("migrate", 0);
+    shop.deploy_services(services(&shop, 2, "web", &data));
+    shop.harness.hang_pull("site:3");
+    shop.deploy_services(services(&shop, 3, "site", &data));
+    assert_eq!(shop.running(), "db web:2 worker:3");
+    shop.harness.finish_pull("site:3");
+    shop.settle();
+    assert_eq!(shop.running(), "db site:3 worker:3");
+}
+
+#[test]
+fn a_container_of_fizz_run_outlives_its_service() {
+    let mut shop = Shop::deployed(Kind::PreDeploy);
+    shop.harness.try_run_one_off("worker", false);
+    let mut services = shop.services(1);
+    services.as_object_mut().unwrap().remove("worker");
+    shop.deploy_services(services);
+    let one_off = shop.harness.running().pop().unwrap();
+    assert!(one_off.contains("-run-") && shop.running() == "db web:1 worker", "{one_off}");
+    shop.harness.exit_container(&one_off, 0);
+    shop.settle();
+    assert!(!is_deployed(&shop, "worker"));
+}
+
+#[test]
+fn a_user_can_remove_a_retiring_service_at_once() {
+    let mut shop = renamed(Kind::PreDeploy, "site", &json!({}));
+    shop.harness.down_services(&["web"]);
+    shop.settle();
+    assert!(!is_deployed(&shop, "web"));
+}

@@ -1,0 +1,58 @@
+//! Decides when an HTTP route passes from a retiring service to its successor.
+
+use fizz_cluster::{
+    state::DesiredState,
+    topology::{DeployedRoute, deployed_routes},
+};
+use fizz_model::ServiceKey;
+
+use crate::NodeView;
+
+/// Which of a project's services gets a route that several have, from the first choice to the last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Precedence {
+    /// It serves until the new version has rolled out.
+    Retiring,
+    Current,
+    /// It is retiring and does not run, or is being removed.
+    Leaving,
+}
+
+impl NodeView {
+    /// The routes of all deployed services. A service that a version drops keeps its routes until it is removed.
+    #[must_use]
+    pub fn http_routes(&self) -> Vec<DeployedRoute<'_>> {
+        let mut routes = deployed_routes(&self.projects);
+        for shadowed in 0..routes.len() {
+            if routes[shadowed].shadowed_by.is_none() {
+                continue;
+            }
+            let rival = &routes[shadowed];
+            let winner = routes.iter().position(|winner| {
+                winner.shadowed_by.is_none()
+                    && winner.service.project == rival.service.project
+                    && winner.route.conflicts_with(rival.route)
+                    && self.precedence(&rival.service) < self.precedence(&winner.service)
+            });
+            if let Some(winner) = winner {
+                routes[winner].shadowed_by = Some(routes[shadowed].service.clone());
+                routes[shadowed].shadowed_by = None;
+            }
+        }
+        routes
+    }
+
+    fn precedence(&self, key: &ServiceKey) -> Precedence {
+        let Some(record) = self.state.services().get(key) else { return Precedence::Current };
+        let facts = self.version_facts.get(&key.project);
+        if !facts.is_some_and(|facts| facts.transition.drops(&key.service, record)) {
+            Precedence::Current
+        } else if record.desired_state == DesiredState::Run
+            && self.state.containers_of(key).any(|it| it.one_off.is_none() && it.state.is_up())
+        {
+            Precedence::Retiring
+        } else {
+            Precedence::Leaving
+        }
+    }
+}
