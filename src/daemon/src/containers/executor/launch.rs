@@ -177,24 +177,44 @@ impl ExecutorState {
         self.runtime.create(&request).await.map_err(runtime_failure)
     }
 
-    /// Gives a container its final name. A replacement is created with a temporary name. If the replaced container
-    /// still has the final name, as in a `start-first` update, it is renamed first.
+    /// Gives a container its final name. A replacement is created with a temporary name. If an earlier container of its
+    /// project still has the final name, as in a `start-first` update, that one is renamed first.
     async fn claim_name(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
         let runtime = &self.runtime;
-        match (runtime.rename(id, &launch.name).await, &launch.replaced_container) {
-            (Err(RuntimeError::Conflict(_)), Some(replaced)) => {
-                let old_name = format!("{}-{}", launch.name, short_id(&replaced.0));
-                let old_name =
-                    old_name.parse().map_err(|error| permanent_failure(format!("{error}")))?;
-                match runtime.rename(replaced, &old_name).await {
-                    // A conflict means that an earlier attempt has renamed the replaced container already.
-                    Ok(()) | Err(RuntimeError::Conflict(_)) => {}
-                    Err(error) => return Err(runtime_failure(error)),
-                }
-                runtime.rename(id, &launch.name).await.map_err(rename_failure)
-            }
-            (result, _) => result.map_err(rename_failure),
+        let mut result = runtime.rename(id, &launch.name).await;
+        if !matches!(result, Err(RuntimeError::Conflict(_))) {
+            return result.map_err(rename_failure);
         }
+        // A replica can have several earlier containers, of which any may have the name.
+        for earlier in self.earlier_containers(launch) {
+            let old_name = format!("{}-{}", launch.name, short_id(&earlier.0));
+            let old_name =
+                old_name.parse().map_err(|error| permanent_failure(format!("{error}")))?;
+            // It may have that name already, or be gone. The next step tells whether the name is free.
+            if let Err(error) = runtime.rename(&earlier, &old_name).await {
+                debug!(%error, container = %earlier, "an earlier container was not renamed");
+            }
+            result = runtime.rename(id, &launch.name).await;
+            if !matches!(result, Err(RuntimeError::Conflict(_))) {
+                break;
+            }
+        }
+        result.map_err(rename_failure)
+    }
+
+    /// This node's other replicas with the name of a new one, beginning with the one that it replaces.
+    fn earlier_containers(&self, launch: &Launch) -> Vec<RuntimeId> {
+        let view = self.node.view();
+        let others = view.state.containers_in(&launch.service.project).filter(|other| {
+            other.node == view.me
+                && other.name == launch.name
+                && other.id != launch.container
+                && other.one_off.is_none()
+                && !launch.one_off
+                && other.runtime_id != launch.replaced_container
+        });
+        let others = others.filter_map(|other| other.runtime_id.clone());
+        launch.replaced_container.iter().cloned().chain(others).collect()
     }
 
     async fn ensure_networks(&self, launch: &Launch) -> Result<(), Failure> {
