@@ -24,6 +24,7 @@ use crate::{
     },
     projects::parsed_project::ParsedProject,
     store::Store,
+    versions::progress::VersionProgress,
 };
 
 /// A service to place, with the containers that occupy its slots.
@@ -353,11 +354,16 @@ fn held_back_replicas<'a>(
 ) -> Option<FrozenReplicas<'a>> {
     let template = record.previous.as_deref()?;
     let spec = store.projects.spec_of(key)?;
+    let waits_for_migration = || {
+        let progress = VersionProgress::of(store, &key.project);
+        progress.is_some_and(|progress| progress.update_wait_of(&key.service).is_some())
+    };
     let unfrozen_count = match record.rollout.stage {
         Stage::Done => return None,
         Stage::Paused => 0,
         Stage::Progressing | Stage::Canary | Stage::RollingBack
-            if spec.pre_rollout_jobs().any(|job| has_pending_runs(store, key, job, now)) =>
+            if waits_for_migration()
+                || spec.pre_rollout_jobs().any(|job| has_pending_runs(store, key, job, now)) =>
         {
             0
         }
