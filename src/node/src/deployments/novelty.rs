@@ -49,6 +49,7 @@ impl Novelty {
         let mut next = definition::without_services(model);
         Transition::remove_from(&mut current);
         Transition::remove_from(&mut next);
+        definition::remove_saved_entries(&mut current, &next);
         let is_automatic =
             AutomaticRollout::of(&next.to_string(), deployment.version + 1).is_some();
         let running = Provenance::of(&deployment.model).filter(|_| is_automatic);

@@ -68,6 +68,18 @@ pub(crate) fn save_top_level_entries(
     }
 }
 
+/// Removes what [`save_top_level_entries`] may have added to a `stored` model, so that it can be compared with a `new` one.
+pub(crate) fn remove_saved_entries(stored: &mut Value, new: &Value) {
+    let Some(stored) = stored.as_object_mut() else { return };
+    for name in SECTIONS {
+        if new.get(name).is_none() {
+            stored.shift_remove(name);
+        } else if let Some(Value::Object(section)) = stored.get_mut(name) {
+            section.retain(|key, _| new[name].get(key).is_some());
+        }
+    }
+}
+
 /// A section of a model, which is created if the model lacks it.
 fn section_mut<'a>(model: &'a mut Value, name: &str) -> Option<&'a mut Map<String, Value>> {
     let sections = model.as_object_mut()?;

@@ -199,3 +199,22 @@ fn versions_that_work_push_out_the_oldest_ones() {
     }
     assert_eq!(versions(&harness), Vec::from_iter(6..=15));
 }
+
+#[test]
+fn what_a_version_keeps_for_the_earlier_one_makes_no_further_version() {
+    let mount =
+        |kind: &str, source: &str| json!({"type": kind, "source": source, "target": "/data"});
+    for earlier in [mount("bind", "/srv"), mount("volume", "data")] {
+        let mut harness = Harness::new();
+        let services = json!({"web": {"image": "web:1", "volumes": [earlier]}});
+        let declare = |request: &mut crate::DeployRequest| {
+            request.model["volumes"] = json!({"data": {"name": "shop_data"}});
+        };
+        harness.deploy(services, declare).unwrap();
+        harness.advance(10_000);
+        for _ in 0..2 {
+            assert_eq!(harness.up(json!({"web": {"image": "web:2"}})).version, 2);
+            harness.advance(10_000);
+        }
+    }
+}
