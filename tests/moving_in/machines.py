@@ -61,14 +61,25 @@ class Machines:
 
     def prepare(self, images: Images, names: set[str]) -> None:
         with ThreadPoolExecutor() as threads:
-            list(threads.map(lambda node: self.prepare_node(node, images, names), NODES))
+            list(threads.map(self.prepare_node, NODES))
+        self.load_images(images, names)
         for node in NODES:
             self.start_git_server(node)
         # Without a range, Docker would assign the machines' own addresses.
         addresses = ["--subnet", f"{self.lan}.0/24", "--ip-range", f"{self.lan}.192/27", "--gateway", f"{self.lan}.254"]
         self.lab.on(FIRST, "docker", "network", "create", "-d", "macvlan", "-o", "parent=eth0", *addresses, LAN_NETWORK)
 
-    def prepare_node(self, node: str, images: Images, names: set[str]) -> None:
+    def load_images(self, images: Images, names: set[str]) -> None:
+        """Gives all nodes the same images. An import on each of them would create different ones."""
+        for name in sorted(names):
+            self.lab.on(FIRST, "docker", "import", "--change", "ENV PATH=/bin", images.archive(name), name)
+        saved = self.lab.dir / "images.tar"
+        self.lab.on(FIRST, "docker", "save", "--output", saved, *sorted(names))
+        for node in NODES:
+            if node != FIRST:
+                self.lab.on(node, "docker", "load", "--input", saved)
+
+    def prepare_node(self, node: str) -> None:
         disk = self.lab.disk(node)
         (disk / "checkouts").mkdir()
         self.lab.on(node, "mount", "--bind", disk / "checkouts", CHECKOUTS)
@@ -79,8 +90,6 @@ class Machines:
         bridge = self.lab.output(node, "ip", "-4", "-brief", "address", "show", "docker0").split()[2].partition("/")[0]
         for address in (HOST_PORT, f"{bridge}:{BRIDGE_PORT}"):
             self.lab.on(node, "busybox", "httpd", "-p", address, "-h", disk / "www")
-        for name in sorted(names):
-            self.lab.on(node, "docker", "import", "--change", "ENV PATH=/bin", images.archive(name), name)
 
     def start_git_server(self, node: str) -> None:
         command = shlex.join(["setsid", "-f", sys.executable, str(GIT_SERVER), str(self.checkouts)])

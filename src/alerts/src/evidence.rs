@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::IpAddr,
+    sync::Arc,
 };
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
@@ -49,6 +50,16 @@ pub struct Evidence {
     pub(crate) tasks: BTreeMap<&'static str, TaskState>,
     pub(crate) failures: Vec<Failure>,
     pub(crate) monitors: BTreeMap<ContainerId, MonitorFailures>,
+    pub(crate) image_mismatches: BTreeMap<ContainerId, ImageMismatch>,
+}
+
+/// The state of a container that runs another image than the pinned one.
+#[derive(Debug)]
+pub enum ImageMismatch {
+    /// Its node can't get the pinned image, for this reason.
+    PinnedImageMissing(Arc<str>),
+    /// Its node has the pinned image.
+    PinnedImagePresent,
 }
 
 /// The consecutive failures of a container's monitor.
@@ -305,6 +316,21 @@ impl Evidence {
     /// Forgets the results of the monitors of all containers but these.
     pub fn retain_monitors(&mut self, containers: &BTreeSet<ContainerId>) {
         self.monitors.retain(|id, _| containers.contains(id));
+    }
+
+    /// Records whether a container runs another image than the pinned one.
+    #[doc(hidden)]
+    pub fn record_image_mismatch(&mut self, container: ContainerId, found: Option<ImageMismatch>) {
+        match found {
+            Some(mismatch) => self.image_mismatches.insert(container, mismatch),
+            None => self.image_mismatches.remove(&container),
+        };
+    }
+
+    /// Forgets the image mismatches of all containers but these.
+    #[doc(hidden)]
+    pub fn retain_image_mismatches(&mut self, containers: &BTreeSet<ContainerId>) {
+        self.image_mismatches.retain(|id, _| containers.contains(id));
     }
 
     /// Records this node's links to other clusters, if it is a gateway.

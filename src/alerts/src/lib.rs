@@ -30,7 +30,8 @@ pub use conditions::{assess, conditions, id_with_kind, missing_port, notices, so
 pub use destination::{Destination, Rejection};
 pub use email::{Email, MailRoute, MailSecurity};
 pub use evidence::{
-    Evidence, PROXY_LISTENER, PortState, RequestCounts, Run, Server, TakenPort, servers,
+    Evidence, ImageMismatch, PROXY_LISTENER, PortState, RequestCounts, Run, Server, TakenPort,
+    servers,
 };
 pub use outbox::{Message, Outbox, Undelivered};
 pub use silence::{EVERYTHING, covers};

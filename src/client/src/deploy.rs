@@ -14,7 +14,7 @@ use crate::{
     api::Client,
     error::Error,
     images::{
-        credentials,
+        credentials, engine_images,
         event::OnImageEvent,
         image_catalog::ImageCatalog,
         pins,
@@ -150,6 +150,18 @@ fn plan_boxed<'a: 'f, 'f>(
         request.images = pins::pin_images(&services, &local_images);
         let catalog = ImageCatalog::read(client, &services).await?;
         catalog.pin_for_plan(&services, &local_images, &mut request.images);
+        let action_of = |service: &ServiceSpec| {
+            pull::action_of(project, service, &options.images, &catalog, &local_images)
+        };
+        let mut not_pulled = services.clone();
+        not_pulled.retain(|service| action_of(service) != ImageAction::Pull);
+        let Deploy { images, credentials, .. } = &mut request;
+        let to_share =
+            engine_images::find(client, project, &not_pulled, &local_images, images, credentials)
+                .await?;
+        for image in &to_share {
+            image.pin_for_plan(images);
+        }
         if let Some(proxies) = DockerProxies::read(client) {
             proxies.warn(client, project, &services);
         }
@@ -172,13 +184,11 @@ fn plan_boxed<'a: 'f, 'f>(
         let mut plan = plan_result?;
         let to_build: Vec<String> = services
             .iter()
-            .filter(|service| {
-                pull::action_of(project, service, &options.images, &catalog, &local_images)
-                    == ImageAction::Build
-            })
+            .filter(|service| action_of(service) == ImageAction::Build)
             .map(|it| it.name.to_string())
             .collect();
-        forget_images(&mut plan, |name| to_build.iter().any(|built| built == name));
+        let with_placeholder = || to_share.iter().flat_map(|it| &it.services).chain(&to_build);
+        forget_images(&mut plan, |name| with_placeholder().any(|service| service == name));
         Ok(PlannedDeployment {
             plan,
             request,

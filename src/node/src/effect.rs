@@ -222,7 +222,7 @@ pub struct BaseLaunch {
     pub pull: PullPolicy,
     /// The image's digest or id, if the service is pinned to one.
     pub image: Option<ImageId>,
-    /// Whether the launch must fail if exactly this image is unavailable, even if another image has its name.
+    /// Whether this image was built, so that the launch fails rather than waits if the node lacks it.
     pub requires_exact_image: bool,
     /// The container's mesh address. Without one it uses the runtime's networks.
     pub address: Option<Ipv4Addr>,

@@ -48,6 +48,8 @@ pub enum Event {
     OperationFinished(ContainerId, Result<(), Failure>, Option<Observation>),
     /// A `pre_stop` hook of a container that still runs has failed. The reason has no values of secrets.
     PreStopFailed(ContainerId, Arc<str>),
+    /// A container runs another image than the pinned one, and the runtime has the pinned one now.
+    ImageMismatchFound(ContainerId),
     /// The removal of a project's networks, volumes and images has ended.
     TornDown(ProjectName, Result<(), Failure>),
     /// The result of a health check; `None` if the check could not be run.
@@ -99,6 +101,7 @@ impl Event {
             | Self::ContainerObserved(..)
             | Self::OperationProgressed(..)
             | Self::OperationFinished(..)
+            | Self::ImageMismatchFound(_)
             | Self::TornDown(..)
             | Self::PrimaryChecked(..)
             | Self::HealthChecked(..) => true,

@@ -291,6 +291,7 @@ impl Node {
             Event::OperationFinished(container, result, observation) => {
                 agent.operation_finished(store, container, result, observation, now);
             }
+            Event::ImageMismatchFound(id) => agent.image_mismatch_found(store, id, now),
             Event::TornDown(project, result) => {
                 agent.teardown_finished(store, &project, result, now)
             }

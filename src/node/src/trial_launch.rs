@@ -17,7 +17,7 @@ use super::{
 pub(super) struct ImagePolicy {
     /// When the node pulls the image.
     pub(super) pull: PullPolicy,
-    /// Whether the node needs exactly the pinned image.
+    /// Whether the pinned image was built, so that only another build can replace it.
     pub(super) requires_exact_image: bool,
 }
 

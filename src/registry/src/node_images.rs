@@ -117,7 +117,11 @@ impl NodeImages {
         let tag = format!("push-{:016x}", OsRng.next_u64());
         self.transfer(name, &tag, &self.push_port, async |temporary_name: &str, credentials| {
             self.runtime.tag_image(&id.0, temporary_name).await?;
-            self.runtime.push(temporary_name, Some(credentials), progress).await?;
+            let pushed = self.runtime.push(temporary_name, Some(credentials), progress).await;
+            if let Err(RuntimeError::Failed { why, .. }) = &pushed {
+                return Err(failure("share", name, &why.replace(temporary_name, name)));
+            }
+            pushed?;
             let digest = self.registry.take_pushed(&tag);
             let digest =
                 digest.ok_or_else(|| failure("store", name, &"the engine sent no manifest"))?;

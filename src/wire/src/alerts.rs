@@ -92,6 +92,8 @@ text_enum! {
     added enum AddedAlertKind {
         /// A notice: a migration failed in a rollback, and the services were restored anyway.
         MigrationFailed = "migration_failed",
+        /// A replica runs another image than the one that its service is pinned to.
+        ImageMismatch = "image_mismatch",
     }
 }
 

@@ -44,6 +44,16 @@ pub struct ShareImage {
     pub id: Option<String>,
 }
 
+/// Whether the other nodes can get an image of a node's container runtime.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ImageAvailability {
+    /// The name of the node.
+    pub node: String,
+    /// Whether another node lacks the image, and no registry is known to have it. It is always false if the client
+    /// may not add the image to the cluster.
+    pub needs_sharing: bool,
+}
+
 /// The images that were removed from a node.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct PrunedImages {

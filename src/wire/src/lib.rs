@@ -77,7 +77,9 @@ pub use cluster::{
     Cluster, CreateToken, Founded, Join, Joined, Labels, Leave, Locate, Located, NewToken,
     RemoveNode, Rotated, Token, TokenState,
 };
-pub use cluster_images::{ClusterImage, ClusterImageName, PrunedImages, ShareImage};
+pub use cluster_images::{
+    ClusterImage, ClusterImageName, ImageAvailability, PrunedImages, ShareImage,
+};
 pub use compose_projects::{ComposeContainer, RestoreComposeContainer};
 pub use console::{ApproveLogin, Console, PublishConsole};
 pub use containers::{

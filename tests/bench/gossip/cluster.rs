@@ -389,6 +389,7 @@ fn event_name(event: &Event) -> &'static str {
         | Event::RuntimeLost(_)
         | Event::ContainerObserved(..)
         | Event::OperationProgressed(..)
+        | Event::ImageMismatchFound(_)
         | Event::TornDown(..)
         | Event::FetchEnded(..)
         | Event::KeyUnwrapped(..)

@@ -180,6 +180,18 @@ fn a_pipeline_deploys_its_own_images_and_none_of_other_projects() {
     assert_contains_all(&fail("shop", "-f shop.yaml up -d"), &["belongs to another project"]);
     write("other.yaml", &SHOP.replace("shop", "other").replace("busybox", own));
     assert_contains_all(&fail("all", "-f other.yaml up -d"), &["another project's image"]);
+
+    // Only node a has this image of the host. A token has it shared only if it could push it.
+    let private = "127.0.0.1:9/private:1";
+    nodes.shell("a", &format!("docker tag busybox {private}"));
+    let is_shared = || nodes.run("a", &["image", "ls"]).contains(private);
+    let on_a = SHOP.replace("busybox", private) + "    x-fizz: {placement: {nodes: [a]}}\n";
+    write("shop.yaml", &on_a);
+    run("shop", "-f shop.yaml up --wait");
+    assert!(!is_shared(), "the token is not trusted");
+    write("blog.yaml", &on_a.replace("shop", "blog"));
+    run("blog", "-f blog.yaml up --wait");
+    assert!(!is_shared(), "another project uses the name");
 }
 
 /// Starts two SSH servers on each of the nodes `b` and `c`, which let the client log in as root. Those with the

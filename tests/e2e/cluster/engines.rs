@@ -4,7 +4,10 @@ use std::{
     fs::File,
     io::Write,
     process::{Command, Stdio},
-    sync::atomic::{AtomicU32, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicU32, Ordering},
+    },
 };
 
 use super::nodes::Nodes;
@@ -15,12 +18,16 @@ impl Nodes {
     pub(crate) fn load_busybox(&self, names: &[String]) {
         match self.engine {
             EngineKind::Docker => {
-                // Imported on node a and copied to the others, as each import would create another id.
-                let import = ["import", "-c", r#"CMD ["sh"]"#, "-", "busybox:latest"];
-                run_with_input(self.docker("a", &import), &busybox_tar());
-                let image = self.docker("a", &["save", "busybox:latest"]).output().unwrap();
-                for name in names.iter().filter(|name| *name != "a") {
-                    run_with_input(self.docker(name, &["load"]), &image.stdout);
+                // It is imported only once, as each import would create another id. Node a always gets it.
+                static ARCHIVE: OnceLock<Vec<u8>> = OnceLock::new();
+                let archive = ARCHIVE.get_or_init(|| {
+                    let import = ["import", "-c", r#"CMD ["sh"]"#, "-", "busybox:latest"];
+                    run_with_input(self.docker("a", &import), &busybox_tar());
+                    self.docker("a", &["save", "busybox:latest"]).output().unwrap().stdout
+                });
+                let others = names.iter().map(String::as_str).filter(|name| *name != "a");
+                for name in others.chain(["a"]) {
+                    run_with_input(self.docker(name, &["load"]), archive);
                 }
             }
             EngineKind::Podman => {

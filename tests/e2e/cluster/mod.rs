@@ -16,6 +16,7 @@ mod key_rotation;
 mod locked_secrets;
 mod machines;
 pub(crate) mod nodes;
+mod pinned_images;
 mod reboot;
 mod replicas;
 mod scrapes;

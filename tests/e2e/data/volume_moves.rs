@@ -176,6 +176,11 @@ fn data_goes_only_to_a_node_that_could_start_its_service() {
     };
     let command = r#"-c 'CMD ["sleep", "9999"]'"#;
     import("a", command);
+    // If b lacked the image now, the deployment would share it.
+    let archive = TempFile::new("only-on-a.tar");
+    nodes.shell("a", &format!("docker save -o {} {image}", archive.0));
+    let load_on_b = || nodes.shell("b", &format!("docker load -i {}", archive.0));
+    load_on_b();
     nodes.shell("a", "mkdir /run/settings");
     let file = TempFile::new("only-on-a.yaml");
     let deploy = |volume: &str| {
@@ -200,19 +205,22 @@ fn data_goes_only_to_a_node_that_could_start_its_service() {
         assert!(error.contains(reason), "{error}");
         assert_eq!(started(), first_start);
     };
+    let remove_on_b = || nodes.shell("b", &format!("docker rmi {image}"));
+    remove_on_b();
     expect_refusal("only-on-a");
     import("b", "");
+    expect_refusal("is not the deployed image");
+    load_on_b();
     expect_refusal("can't use `/run/settings`");
     nodes.shell("b", "mkdir /run/settings");
-    expect_refusal("command specified");
 
-    nodes.shell("b", &format!("docker rmi {image}"));
+    remove_on_b();
     deploy("{x-fizz: {standby: {every: 5s}}}");
     let volumes = || nodes.run("a", &["volume", "ls"]);
     nodes.wait_until("the list has the reason", || {
         volumes().contains("no copy is ready; b can't take over: on b: shop/db could not start: ")
     });
-    import("b", command);
+    load_on_b();
     nodes.wait_until("b has a copy", || {
         volumes().contains("b (") && !volumes().contains("could not")
     });

@@ -159,7 +159,7 @@ pub(super) fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// An image as an archive in the OCI image layout: busybox with these defaults for containers.
-fn oci_archive(name: &str, defaults: Value) -> Vec<u8> {
+pub(crate) fn oci_archive(name: &str, defaults: Value) -> Vec<u8> {
     let mut archive = tar::Builder::new(Vec::new());
     let mut add = |path: &str, bytes: &[u8]| {
         let mut header = tar::Header::new_gnu();

@@ -1,6 +1,7 @@
 //! Tests of the decisions about notifications, and of their requests.
 
 mod destinations;
+mod images;
 mod monitors;
 mod outages;
 mod outside_stops;

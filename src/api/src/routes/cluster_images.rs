@@ -14,6 +14,7 @@ use tokio_util::io::StreamReader;
 use utoipa::IntoParams;
 
 use super::{
+    image_availability,
     images::{self, QUEUED_STEPS_MAX, progress_stream},
     nodes::require_this_node,
 };
@@ -55,6 +56,11 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post(PRUNE_PATH, deploy(Cluster), prune)
             .summary("Removes images that no deployment or past version uses")
             .list_response::<wire::PrunedImages>("The images removed from each node"),
+        Route::get("/v1/images/availability", read(Common), image_availability::get)
+            .summary("Shows whether an image of the node must be added to the cluster")
+            .query::<images::ImageQuery>()
+            .header(wire::header::CREDENTIALS, "A base64-encoded JSON list of RegistryCredentials")
+            .response::<wire::ImageAvailability>("200", "The image's availability"),
         Route::post("/v1/nodes/{id}/images/build", deploy(Engine), images::build_on_node)
             .on_named_node()
             .summary("Builds an image on a node")

@@ -128,7 +128,7 @@ async fn list_local(
 pub(super) struct ImageQuery {
     /// The image's id, or any of its names.
     #[serde(deserialize_with = "extract::non_empty")]
-    reference: String,
+    pub(super) reference: String,
 }
 
 pub(super) async fn get_one(
@@ -214,7 +214,10 @@ pub(super) async fn push(
 }
 
 /// The credentials for an image's registry.
-fn credentials_of(image: &str, all: Vec<wire::RegistryCredentials>) -> Option<Credentials> {
+pub(super) fn credentials_of(
+    image: &str,
+    all: Vec<wire::RegistryCredentials>,
+) -> Option<Credentials> {
     let registry = registry::domain(image);
     all.into_iter().map(credentials).find(|login| login.registry == registry)
 }
@@ -332,7 +335,7 @@ async fn stored_logins(app: &App) -> ApiResult<Vec<Credentials>> {
     Ok(logins)
 }
 
-fn header_credentials(headers: &HeaderMap) -> ApiResult<Vec<wire::RegistryCredentials>> {
+pub(super) fn header_credentials(headers: &HeaderMap) -> ApiResult<Vec<wire::RegistryCredentials>> {
     let Some(value) = headers.get(wire::header::CREDENTIALS) else { return Ok(Vec::new()) };
     // The error's text is left out, as it could contain a part of the credentials.
     let unreadable = || {

@@ -39,6 +39,7 @@ mod group_reverts;
 mod hang_up;
 pub(crate) mod history;
 mod http;
+mod image_availability;
 mod images;
 mod ingress;
 mod logs;

@@ -1,6 +1,6 @@
 //! `fizz ps`: the containers of a project.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use fizz_client::{data::list_data, wait::pending_reasons};
@@ -139,6 +139,7 @@ pub(crate) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     let show_node = match args.rows.format {
         RowFormat::Table => {
             warn_of_missing_replicas(invocation, &project, &args.services, &containers).await?;
+            warn_of_pending_containers(invocation, &containers);
             invocation.client.nodes().await?.len() > 1
         }
         RowFormat::Json | RowFormat::Template(_) => false,
@@ -150,6 +151,22 @@ pub(crate) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     args.rows
         .format
         .print(output, &container_row::FIELDS, &rows, |rows| containers_table(rows, show_node))
+}
+
+/// Says in full why containers can't be created, as the table cuts a reason before its advice.
+fn warn_of_pending_containers(invocation: &Invocation, listed: &[Container]) {
+    let mut reasons = BTreeMap::new();
+    for container in listed {
+        if container.state == ContainerState::Pending
+            && container.runtime_id.is_none()
+            && let Some(reason) = &container.reason
+        {
+            reasons.entry(reason).or_insert(container);
+        }
+    }
+    for (reason, container) in reasons {
+        invocation.output.warn(&format!("{} on {}: {reason}", container.name, container.node_name));
+    }
 }
 
 /// Says why replicas have no row, such as that no node can run them, and that the data of a service is lost.

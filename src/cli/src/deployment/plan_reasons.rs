@@ -38,14 +38,14 @@ fn row(reason: &ReplaceReason) -> Option<(String, String)> {
     Some((subject, text))
 }
 
-/// The first digits of an image's digest or id. A build has none until it is in the cluster.
+/// The first digits of an image's digest or id. An image that is yet to be built or shared has none.
 fn short_id(image: Option<&str>) -> String {
     match image.filter(|image| *image != ClusterImage::default().to_string()) {
         Some(image) => {
             let digits = image.rsplit_once("sha256:").map_or(image, |(_, digits)| digits);
             digits.chars().take(SHORT_ID_DIGITS).collect()
         }
-        None => "a new build".into(),
+        None => "a new image".into(),
     }
 }
 
@@ -98,6 +98,6 @@ Plan for shop, now at version 3:
         assert_eq!(text(&plan, false), expected);
         fizz_client::deploy::forget_images(&mut plan, |service| service == "web");
         let text = text(&plan, false);
-        assert!(text.contains("aaaaaaaaaaaa -> a new build") && !text.contains('!'), "{text}");
+        assert!(text.contains("aaaaaaaaaaaa -> a new image") && !text.contains('!'), "{text}");
     }
 }

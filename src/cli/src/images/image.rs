@@ -172,23 +172,20 @@ async fn push(invocation: &Invocation, names: &[String]) -> Result<(), CliError>
     Ok(())
 }
 
-/// This machine's node, if its engine has an image and can push it. Then no archive is needed.
+/// This machine's node, if its engine has an image. Then no archive is needed.
 async fn local_node_with(invocation: &Invocation, name: &str) -> Result<Option<String>, CliError> {
     let client = &invocation.client;
     if !client.is_local() {
         return Ok(None);
     }
-    let version = client.version().await?;
-    if !version.runtime.is_some_and(|runtime| can_push(&runtime))
-        || client.image(name).await.is_err()
+    let Some(runtime) = client.version().await?.runtime else { return Ok(None) };
+    // containerd builds nothing, so a Docker or Podman beside it has the image that the user means.
+    if client.image(name).await.is_err()
+        || (runtime.starts_with("containerd") && image_archive::engine_with(name).await.is_some())
     {
         return Ok(None);
     }
     Ok(Some(client.cluster().await?.node))
-}
-
-fn can_push(runtime: &str) -> bool {
-    ["docker", "podman"].iter().any(|name| runtime.starts_with(name))
 }
 
 async fn load(invocation: &Invocation, args: &LoadArgs) -> Result<(), CliError> {

@@ -273,13 +273,29 @@ impl Client {
         context: RequestBody,
         credentials: &[wire::RegistryCredentials],
     ) -> Result<HttpResponse, Error> {
-        let json = serde_json::to_vec(credentials)
-            .map_err(|error| malformed_response(&error.to_string()))?;
-        let request = self
-            .request(Method::POST, route)
-            .header(header::CONTENT_TYPE, "application/x-tar")
-            .header(wire::header::CREDENTIALS, BASE64.encode(json));
+        let request = self.request_with_credentials(Method::POST, route, credentials)?;
+        let request = request.header(header::CONTENT_TYPE, "application/x-tar");
         self.send_with_failover(request, context).await
+    }
+
+    /// Sends a GET request with the credentials for registries.
+    pub(crate) async fn get_with_credentials<T: DeserializeOwned>(
+        &self,
+        route: &Route,
+        credentials: &[wire::RegistryCredentials],
+    ) -> Result<T, Error> {
+        let request = self.request_with_credentials(Method::GET, route, credentials)?;
+        self.read_json(self.send_with_failover(request, full_body("")).await?).await
+    }
+
+    fn request_with_credentials(
+        &self,
+        method: Method,
+        route: &Route,
+        credentials: &[wire::RegistryCredentials],
+    ) -> Result<hyper::http::request::Builder, Error> {
+        let json = BASE64.encode(json_bytes(&credentials)?);
+        Ok(self.request(method, route).header(wire::header::CREDENTIALS, json))
     }
 
     /// Sends a GET request whose response is a stream of bytes.

@@ -37,25 +37,31 @@ pub async fn upload(
     client.load_cluster_images(body.boxed_unsync(), name).await
 }
 
-/// Sends an image of this machine's Docker or Podman.
-pub async fn upload_saved(client: &Client, name: &str) -> Result<Vec<ClusterImage>, Error> {
+/// The first of this machine's Docker and Podman that has an image.
+pub async fn engine_with(name: &str) -> Option<&'static str> {
     for engine in ENGINES {
         let mut inspect = Command::new(engine);
         inspect.args(["image", "inspect", "--", name]).stdout(Stdio::null()).stderr(Stdio::null());
         if inspect.status().await.is_ok_and(|status| status.success()) {
-            let mut save = Command::new(engine);
-            save.args(["image", "save", "--", name]).stdin(Stdio::null()).stdout(Stdio::piped());
-            let child = save
-                .kill_on_drop(true)
-                .spawn()
-                .map_err(Error::io(format!("can't run {engine}")))?;
-            return upload_output(client, child, engine, name).await;
+            return Some(engine);
         }
     }
-    Err(Error::Failed(format!(
-        "image {name} was not found in `docker` or `podman` on this machine\n  hint: build or pull it first, or load \
-         an archive with `fizz image load FILE`"
-    )))
+    None
+}
+
+/// Sends an image of this machine's Docker or Podman.
+pub async fn upload_saved(client: &Client, name: &str) -> Result<Vec<ClusterImage>, Error> {
+    let Some(engine) = engine_with(name).await else {
+        return Err(Error::Failed(format!(
+            "image {name} was not found in `docker` or `podman` on this machine\n  hint: build or pull it first, or \
+             load an archive with `fizz image load FILE`"
+        )));
+    };
+    let mut save = Command::new(engine);
+    save.args(["image", "save", "--", name]).stdin(Stdio::null()).stdout(Stdio::piped());
+    let child =
+        save.kill_on_drop(true).spawn().map_err(Error::io(format!("can't run {engine}")))?;
+    upload_output(client, child, engine, name).await
 }
 
 /// Sends the archive that a program writes to its standard output, which must be a pipe.

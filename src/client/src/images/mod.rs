@@ -10,6 +10,7 @@ mod buildx;
 pub mod credentials;
 mod dockerfile;
 mod dockerignore;
+pub(crate) mod engine_images;
 pub mod event;
 pub mod image_archive;
 pub mod image_catalog;

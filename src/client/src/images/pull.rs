@@ -14,7 +14,7 @@ use futures_util::{StreamExt, future::BoxFuture, stream};
 use super::{
     build,
     build_request::BuildFlags,
-    credentials,
+    credentials, engine_images,
     event::{Direction, OnImageEvent},
     image_catalog::ImageCatalog,
     image_transfer::ImageTransfers,
@@ -252,6 +252,11 @@ fn prepare_boxed<'a>(
             }
         }
         catalog.pin(&puller.transfers, services, &local, &built, &mut images).await;
+        let unshared =
+            engine_images::find(client, project, services, &local, &images, credentials).await?;
+        for image in unshared {
+            image.share(&puller.transfers, &mut images).await;
+        }
         let kept = with_action(ImageAction::Keep);
         keep_deployed_images(client, project, &kept, &mut images).await?;
         Ok(images)

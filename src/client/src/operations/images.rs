@@ -79,6 +79,16 @@ impl Client {
         self.build(&route, context, credentials).await.map(Lines::new)
     }
 
+    /// Whether the other nodes can get an image of the daemon's node.
+    pub(crate) async fn image_availability(
+        &self,
+        reference: &str,
+        credentials: &[wire::RegistryCredentials],
+    ) -> Result<wire::ImageAvailability, Error> {
+        let route = Route::new(&["images", "availability"]).with_param("reference", reference);
+        self.get_with_credentials(&route, credentials).await
+    }
+
     /// Pulls an image. `request` is an encoded [`wire::Pull`].
     pub(crate) async fn pull_image(
         &self,

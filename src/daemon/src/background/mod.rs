@@ -16,8 +16,11 @@ use crate::{
     alerts::AlertManager,
     certificate_manager::{CertificateManager, CertificateStore},
     containers::{
-        bridged_hosts::BridgedHosts, executor::Executor, former_primaries::FormerPrimaries,
-        monitors::Monitors, observer::Observer,
+        bridged_hosts::BridgedHosts,
+        executor::{Executor, ImageAudit},
+        former_primaries::FormerPrimaries,
+        monitors::Monitors,
+        observer::Observer,
     },
     data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
     delivery::{Attempts, Delivery, FailedRollouts, ImageUpdates, Polls, webhooks},
@@ -87,6 +90,7 @@ impl Background {
 
         run.task("observer", SHORT, |it| Observer::new(services).run(it));
         run.duty("tracked files", self.executor.file_sets());
+        let image_audit = Arc::new(ImageAudit::new(services, &self.executor));
         run.server("start checks", self.executor.serve_start_checks(self.start_checks));
         run.task("http", SHORT, |it| {
             self.http_loop.run(views(), console_address, webhook_address, it)
@@ -130,6 +134,7 @@ impl Background {
         run.duty("dns records", Arc::new(DnsRecords::new(services)));
         deliver(&run, &delivery);
         run.duty("image copies", Arc::new(ImageCopies::new(services)));
+        run.duty("image audit", image_audit);
         run.task("image gc", LONG, |it| ImageCollector::new(services).run(it));
         let runtime = Arc::clone(&services.runtime);
         run.duty("bridged hosts", Arc::new(BridgedHosts { runtime }));

@@ -15,6 +15,7 @@ mod group_gate;
 mod group_memory;
 mod health_checks;
 mod hold;
+mod image_mismatch;
 mod interruptions;
 mod ipv6_gate;
 mod job;
@@ -164,6 +165,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
         Event::ContainerObserved(container, _)
         | Event::OperationFinished(container, ..)
         | Event::HealthChecked(container, _)
+        | Event::ImageMismatchFound(container)
         | Event::Requested(
             _,
             Request::StartAttached(container) | Request::Remove { container, .. },

@@ -14,6 +14,7 @@ mod failed_hooks;
 mod federation;
 mod history;
 mod identity;
+mod image_mismatches;
 mod init;
 mod jobs;
 mod keys;

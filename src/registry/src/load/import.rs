@@ -133,7 +133,12 @@ impl<'a> Import<'a> {
                 continue;
             }
             let stored = self.oci_manifest(descriptor, 0)?.ok_or_else(|| {
-                invalid(format!("the image {} or one of its blobs is missing", descriptor.digest))
+                invalid(format!(
+                    "the image {} or one of its blobs is missing; Docker saves such an archive if it lacks the \
+                     compressed form of a layer, so remove the image and those that share layers with it, and pull it \
+                     again",
+                    descriptor.digest
+                ))
             })?;
             let image = (oci_name(descriptor)?, stored.digest);
             if !images.contains(&image) {

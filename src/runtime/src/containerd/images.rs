@@ -44,6 +44,8 @@ pub(super) struct ResolvedImage {
     pub(super) name: String,
     /// The blob that the name refers to: a manifest, or a list of them.
     pub(super) target: Descriptor,
+    /// The digest of its manifest.
+    pub(super) manifest: String,
     /// The image's configuration.
     pub(super) config: ImageConfig,
     /// The image's layers, the lowest first.
@@ -216,6 +218,7 @@ async fn read_image(
             id: config.digest,
             name: image.name.clone(),
             target,
+            manifest: digest,
             layers: document.layers,
         });
     }

@@ -29,6 +29,7 @@ mod mounts;
 mod observe;
 mod oci;
 mod pull;
+mod push;
 mod reap;
 mod metadata;
 mod rootfs;
@@ -53,13 +54,13 @@ use fizz_model::{
 };
 
 use self::{connect::Connection, errors::unsupported};
-use super::memory_bytes;
 use super::{
     AttachRequest, BuildRequest, ContainerStats, ContainerSummary, CreateContainer, Credentials,
     ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest, ObservedContainer, PauseContainer,
     ProcessList, Progress, Reply, Runtime, RuntimeError, RuntimeEvent, RuntimeId, RuntimeInfo,
     Sandbox, SandboxRequest, Session, Terminal, VolumeInfo, cdi::CdiDirs,
 };
+use super::{loopback_registry, memory_bytes};
 
 /// containerd on this node.
 #[derive(Clone, Debug)]
@@ -158,11 +159,16 @@ impl Runtime for Containerd {
     fn push(
         &self,
         image: &str,
-        _credentials: Option<Credentials>,
+        credentials: Option<Credentials>,
         _progress: mpsc::Sender<Progress>,
     ) -> Reply<'_, ImageId> {
         let image = image.to_owned();
         Box::pin(async move {
+            if loopback_registry::is_reference(&image)
+                && let Some(credentials) = credentials
+            {
+                return push::push(&self.connection, &image, credentials).await;
+            }
             Err(unsupported(
                 format!("push support, so {image} cannot be pushed from here"),
                 "push it from a node with Docker or Podman, or with `ctr --namespace fizz images push`",

@@ -120,11 +120,25 @@ impl CallError {
                 why: self.message().to_owned(),
             };
         }
+        if is_response && error_context.operation == "push" && lacks_layer(&lower) {
+            let operation = format!("push image {image}");
+            return RuntimeError::Failed { operation, why: LACKS_LAYER.to_owned() };
+        }
         if is_response && contains_any(&UNKNOWN_IMAGE_MESSAGES) {
             return RuntimeError::NotFound { kind: "image", name: image.to_owned() };
         }
         self.into_error(identity, error_context)
     }
+}
+
+/// Docker's containerd image store does not download a layer that it has unpacked for another image.
+const LACKS_LAYER: &str = "Docker lacks the compressed form of a layer of this image; remove the image and those that \
+    share layers with it, and pull it again";
+
+/// Whether the message of a failed push says that the engine has only a part of the image.
+fn lacks_layer(lower: &str) -> bool {
+    lower.contains("does not provide any platform")
+        || (lower.contains("content digest") && lower.contains("not found"))
 }
 
 /// Whether a message says that the container is removed during the call. Podman then answers 500, and Docker answers
@@ -203,6 +217,10 @@ fn classify(status: u16, message: String, error_context: ErrorContext) -> Runtim
         return RuntimeError::Conflict(format!(
             "{kind} {name} needs a port in use on this node: {message}; free it or publish another port"
         ));
+    }
+    // Docker 28 describes such an image without its file system.
+    if kind == "image" && contains("invalid response: missing field `type`") {
+        return failed(LACKS_LAYER.to_owned());
     }
     if contains("bind source path does not exist") {
         return failed(format!(
@@ -369,6 +387,17 @@ mod tests {
             error_context(),
         );
         assert!(matches!(error, RuntimeError::Unreachable { .. }));
+    }
+
+    #[test]
+    fn an_error_about_an_incomplete_image_names_the_cause() {
+        let message = "image with reference app:1 was found but does not provide any platform";
+        let context = error_context("push", "image", "app:1");
+        let error = failed(0, message).into_image_error(&identity(), "app:1", context);
+        assert_eq!(error.to_string(), format!("push image app:1: {LACKS_LAYER}"));
+        let error = failed(0, "invalid response: missing field `Type` at line 1 column 387")
+            .into_error(&identity(), error_context("inspect", "image", "app:1"));
+        assert_eq!(error.to_string(), format!("inspect image app:1: {LACKS_LAYER}"));
     }
 
     #[test]

@@ -80,6 +80,14 @@ impl<'a> Repository<'a> {
         Ok(head.status != StatusCode::NOT_FOUND)
     }
 
+    /// Whether the registry confirms that it has a digest.
+    #[doc(hidden)]
+    pub async fn has(&self, digest: &str) -> bool {
+        let path = format!("manifests/{digest}");
+        let head = self.client.request(Method::HEAD, &path, &manifest_types()).await;
+        head.is_ok_and(|head| head.status.is_success())
+    }
+
     /// Which of the digests that an engine lists for one image is right for all platforms: the one that the image's name
     /// has now, or else the first index. Podman also lists the manifest of its own platform, and Docker earlier indexes.
     pub async fn select_digest<'d>(

@@ -1,6 +1,7 @@
 //! The states of services. A service is ok if it has converged, and nothing speaks against any of its replicas.
 
 mod changes;
+mod images;
 mod jobs;
 mod monitors;
 mod observed;
@@ -106,6 +107,7 @@ pub(super) fn assess(
         if service.should_run() {
             assessment.problems(service.failed_rollout());
             assessment.own_problems(view.me, service.failed_monitors(evidence));
+            assessment.own_problems(view.me, service.image_mismatch(evidence));
         }
         if service.knows_why_unready() {
             assessment.mark_firsthand(key.to_string());

@@ -54,7 +54,7 @@ pub struct ContainerRecord {
     pub template_hash: TemplateHash,
     /// The settings of `fizz run`, if it is such a container.
     pub one_off: Option<OneOff>,
-    /// The image of its template when it was recorded.
+    /// The image of its template when it was recorded, or the one that it runs if it is to be replaced for that.
     pub desired_image: Option<ImageId>,
     /// The id of the image that it runs, once known.
     pub image: Option<ImageId>,
@@ -343,9 +343,8 @@ impl ContainerRecord {
             && template.image.as_ref().is_none_or(|id| self.is_for_image(id))
     }
 
-    /// Whether it was created for this image, or runs it if the template named none. A container may run another image
-    /// than it was created for, as the wanted one can be unavailable. Comparing the image that it runs would replace it
-    /// again and again.
+    /// Whether it was created for this image, or runs it if the template named none. A pin may be a digest, which
+    /// only the container's node can compare with the id of the image that it runs.
     #[must_use]
     pub fn is_for_image(&self, image: &ImageId) -> bool {
         let own_image = self.desired_image.as_ref().or(self.image.as_ref());

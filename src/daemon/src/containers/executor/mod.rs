@@ -14,9 +14,11 @@ mod failure;
 mod file_sets;
 mod files;
 mod hooks;
+mod image_audit;
 mod launch;
 mod login;
 mod network_volumes;
+mod pinned_image;
 mod pull;
 mod request;
 mod secrets;
@@ -34,15 +36,23 @@ use fizz_node::{Effect, Event, Failure, Observation};
 use fizz_registry::NodeImages;
 use fizz_runtime::{KeyedLocks, Runtime, RuntimeError};
 
+pub(crate) use image_audit::ImageAudit;
 pub(crate) use login::Logins;
 
 use super::{
     container_inspector::ContainerInspector, oci_hook::OciHookServer, pull_times::PullTimes,
 };
 use crate::{
-    clock::Clock, data::data_watcher::DataWatcher, file_sets::FileSets, history::Recorder,
-    members::Peers, mesh::MeshController, node_handle::NodeHandle, services::Services,
-    shared_vault::SharedVault, tasks::Tasks,
+    clock::Clock,
+    data::data_watcher::DataWatcher,
+    file_sets::FileSets,
+    history::Recorder,
+    members::{ClusterAdmin, Peers},
+    mesh::MeshController,
+    node_handle::NodeHandle,
+    services::Services,
+    shared_vault::SharedVault,
+    tasks::Tasks,
 };
 use failure::{permanent_failure, runtime_failure};
 use files::MountFiles;
@@ -67,6 +77,7 @@ struct ExecutorState {
     mesh: Option<MeshController>,
     oci_hook: Option<Arc<OciHookServer>>,
     peers: Peers,
+    admin: Arc<ClusterAdmin>,
     data: Arc<DataWatcher>,
     images: NodeImages,
     inspector: Arc<ContainerInspector>,
@@ -109,6 +120,7 @@ impl Executor {
             mesh: services.mesh.clone(),
             oci_hook: services.oci_hook.clone(),
             peers: services.peers.clone(),
+            admin: Arc::clone(&services.admin),
             data: Arc::clone(&services.data),
             images: services.images.clone(),
             inspector: Arc::clone(&services.inspector),

@@ -1,26 +1,23 @@
 //! Image pulls: decides whether to pull, and reports the progress. Containers that wait for the same image share one
 //! pull.
-//!
-//! The *deployed* image is the digest or id that the service is pinned to. Its tag may refer to another image by now.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use fizz_api::PullTimes as _;
 use fizz_model::{
     BlobDigest, ClusterImage, ImageId, ProjectName, ServiceKey,
-    registry::familiar_name,
     spec::{MountKind, PullPolicy},
 };
 use fizz_node::{Activity, Failure, Launch};
 use fizz_registry::engine_name;
-use fizz_runtime::{ImageInfo, Progress};
+use fizz_runtime::Progress;
 use fizz_wire as wire;
 use futures_util::FutureExt;
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
 };
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use super::{
     ExecutorState,
@@ -76,32 +73,13 @@ impl ExecutorState {
             };
             return Ok(LaunchImage { name, id });
         }
-        let current = self.runtime.image(reference).await.map_err(runtime_failure)?;
-        if let Some(deployed) = &launch.image {
-            if let Some(current) = &current
-                && is_deployed(current, deployed)
-            {
-                return Ok(LaunchImage { name: reference.clone(), id: current.id.clone() });
-            }
-            if let Some((name, id)) = self.find_deployed_image(&deployed.0).await? {
-                let is_current = current.as_ref().is_some_and(|current| current.id == id);
-                let name = if is_current { reference.clone() } else { name };
-                return Ok(LaunchImage { name, id });
-            }
-            if let Some(id) = self.pull_by_digest(launch, &deployed.0, current.is_some()).await? {
-                return Ok(LaunchImage { name: deployed.to_string(), id });
-            }
-            if launch.requires_exact_image {
-                return Err(permanent_failure(format!(
-                    "the image that was built as `{reference}` is not on this node; rebuild and deploy it with `fizz up \
-                     --build`"
-                )));
-            }
-            warn!(image = reference, %deployed, "the deployed image is unavailable; using the image with the same name");
+        if let Some(pin) = &launch.image {
+            return self.ensure_pinned_image(launch, pin).await;
         }
+        let current = self.find_image(reference).await?;
         let must_pull = self.must_pull(launch, current.is_some()).await?;
         let id = match current {
-            Some(current) if !must_pull => current.id,
+            Some(current) if !must_pull => current,
             Some(_) | None => self.pull(launch, reference).await?,
         };
         Ok(LaunchImage { name: reference.clone(), id })
@@ -119,49 +97,7 @@ impl ExecutorState {
         }
     }
 
-    /// Pulls exactly the deployed image. Returns `None` if that is impossible: the pull policy forbids it, the image is
-    /// known only by its local id, or the pull fails and the node has another image to use (`has_fallback`).
-    async fn pull_by_digest(
-        self: &Arc<Self>,
-        launch: &Launch,
-        deployed: &str,
-        has_fallback: bool,
-    ) -> Result<Option<ImageId>, Failure> {
-        let may_pull = match launch.pull {
-            PullPolicy::Always | PullPolicy::Missing | PullPolicy::OlderThanSeconds(_) => true,
-            PullPolicy::Never | PullPolicy::Build => false,
-        };
-        if !may_pull || !deployed.contains('@') {
-            return Ok(None);
-        }
-        match self.pull(launch, deployed).await {
-            Ok(id) => Ok(Some(id)),
-            Err(failure) if has_fallback => {
-                warn!(image = deployed, reason = %failure.reason, "can't pull the image");
-                Ok(None)
-            }
-            Err(failure) => Err(failure),
-        }
-    }
-
-    /// Finds the deployed image by its full reference or by its digest alone, and returns the one that was found.
-    /// Docker's containerd image store removes the reference `app@sha256:...` when `app` refers to another image, but
-    /// keeps the image.
-    async fn find_deployed_image(
-        &self,
-        deployed: &str,
-    ) -> Result<Option<(String, ImageId)>, Failure> {
-        if let Some(id) = self.find_image(deployed).await? {
-            return Ok(Some((deployed.to_owned(), id)));
-        }
-        let Some((repository, digest)) = deployed.split_once('@') else { return Ok(None) };
-        let image = self.runtime.image(digest).await.map_err(runtime_failure)?;
-        // An engine also takes the digest for an id, which may be that of another project's image.
-        let image = image.filter(|image| may_be_from(repository, &image.references));
-        Ok(image.map(|image| (digest.to_owned(), image.id)))
-    }
-
-    async fn find_image(&self, reference: &str) -> Result<Option<ImageId>, Failure> {
+    pub(super) async fn find_image(&self, reference: &str) -> Result<Option<ImageId>, Failure> {
         let image = self.runtime.image(reference).await.map_err(runtime_failure)?;
         Ok(image.map(|image| image.id))
     }
@@ -188,7 +124,11 @@ impl ExecutorState {
         }
     }
 
-    async fn pull(self: &Arc<Self>, launch: &Launch, image: &str) -> Result<ImageId, Failure> {
+    pub(super) async fn pull(
+        self: &Arc<Self>,
+        launch: &Launch,
+        image: &str,
+    ) -> Result<ImageId, Failure> {
         self.pull_from(launch, image, Source::Registry).await
     }
 
@@ -299,28 +239,5 @@ impl ExecutorState {
             reason,
             ..wire::Event::default()
         });
-    }
-}
-
-/// Whether an image has the id or the digest that a service is pinned to.
-fn is_deployed(image: &ImageInfo, deployed: &ImageId) -> bool {
-    let name: &str = &deployed.0;
-    image.id == *deployed || image.digests.iter().any(|digest| digest == name)
-}
-
-/// Whether an image with these names may be from a repository: it has a name there, or no name at all.
-fn may_be_from(repository: &str, names: &[String]) -> bool {
-    names.is_empty() || names.iter().any(|name| familiar_name(name) == familiar_name(repository))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_digest_does_not_select_an_image_of_another_repository() {
-        assert!(may_be_from("redis", &[]));
-        assert!(may_be_from("redis", &["cache:1".into(), "docker.io/library/redis:7".into()]));
-        assert!(!may_be_from("redis", &["blog-web:latest".into()]));
     }
 }

@@ -297,7 +297,7 @@ impl ClusterAdmin {
         Ok(Box::new(self.open_stream_at(node, address, Purpose::Api).await?))
     }
 
-    async fn open_api_stream(&self, node: NodeId) -> Result<MemberStream, String> {
+    pub(crate) async fn open_api_stream(&self, node: NodeId) -> Result<MemberStream, String> {
         Ok(Box::new(self.open_stream(node, Purpose::Api).await?))
     }
 
