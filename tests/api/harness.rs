@@ -99,6 +99,7 @@ impl Harness {
         let (view_sender, view) = watch::channel(Arc::new(simulated.node.view()));
         let metrics = Arc::new(Metrics::new());
         let backend = DaemonHandle {
+            open_runs: None,
             requests,
             backup_jobs: mpsc::channel(1).0,
             alerts: Arc::new(Problems(view.clone())),

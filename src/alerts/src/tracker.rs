@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fizz_cluster::state::{ClusterState, DesiredState};
-use fizz_model::{Millis, MonotonicTime, Now};
+use fizz_model::{ImageId, Millis, MonotonicTime, Now};
 use fizz_wire::{Alert, AlertKind, AlertSeverity};
 
 use crate::{Condition, blackout::is_blackout, silence::silenced_until, sort_by_urgency};
@@ -49,6 +49,8 @@ pub(crate) struct Episode {
     last_seen: MonotonicTime,
     /// The last times at which the service's containers began to fail.
     failures: VecDeque<MonotonicTime>,
+    /// The image of the service at these times. A rebuilt image is another version, but has the same template hash.
+    image: Option<ImageId>,
     pub(crate) is_firing: bool,
     /// The alert as it was when it began to fire.
     announced: Option<Alert>,
@@ -71,7 +73,7 @@ impl Tracker {
         let mut transitions = Vec::new();
         for (id, episode) in &mut self.episodes {
             match present.remove(id) {
-                Some(condition) => episode.seen(condition, now),
+                Some(condition) => episode.seen(condition, state, now),
                 None => episode.missed(state, now.monotonic),
             }
             if !episode.is_firing {
@@ -118,17 +120,20 @@ impl Episode {
             present_since: None,
             last_seen,
             failures,
+            image: None,
             is_firing: false,
             announced: None,
         }
     }
 
-    fn seen(&mut self, condition: Condition, now: Now) {
+    fn seen(&mut self, condition: Condition, state: &ClusterState, now: Now) {
         let time = now.monotonic;
-        if condition.failing_version.is_some()
-            && condition.failing_version != self.condition.failing_version
-        {
-            self.failures.clear();
+        if let Some((key, _)) = &condition.failing_version {
+            let image = state.services().get(key).and_then(|it| it.template.image.clone());
+            if condition.failing_version != self.condition.failing_version || image != self.image {
+                self.failures.clear();
+            }
+            self.image = image;
         }
         if self.present_since.is_none() {
             if !self.is_firing {
@@ -153,7 +158,9 @@ impl Episode {
         let still_runs = self.condition.failing_version.as_ref().is_some_and(|(key, version)| {
             let service = state.services().get(key);
             service.is_some_and(|it| {
-                it.desired_state == DesiredState::Run && it.template.hash == *version
+                it.desired_state == DesiredState::Run
+                    && it.template.hash == *version
+                    && it.template.image == self.image
             })
         });
         if !still_runs {

@@ -1,15 +1,15 @@
-//! Finds the containers, nodes and secrets that a client names, in a [`NodeView`]: by id, by name, or by the prefix
-//! of an id. A container has two ids: Fizz's, and that of the container runtime.
+//! Finds the containers, nodes, secrets and versions that a client names, in a [`NodeView`]: by id, by name, or by the
+//! prefix of an id. A container has two ids: Fizz's, and that of the container runtime.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use fizz_cluster::state::{ContainerRecord, NodeRecord};
+use fizz_cluster::state::{ContainerRecord, NodeRecord, RevisionKey, RevisionRecord};
 use fizz_compose::suggest;
 use fizz_model::{
     ContainerId, NodeId, ProjectName, ProjectSelector, RuntimeId, SecretName, SecretScope,
     ServiceName,
 };
-use fizz_node::{NodeView, external_secrets};
+use fizz_node::{NodeView, Refusal, external_secrets};
 
 use super::{
     app::App,
@@ -303,6 +303,18 @@ pub(super) fn deployed_project(view: &NodeView, text: &str) -> ApiResult<Project
         Some(_) => Ok(name),
         None => Err(ApiError::NotFound { kind: "deployment", name: text.to_owned() }),
     }
+}
+
+/// The kept version of a project that has this name.
+pub(super) fn version<'a>(
+    view: &'a NodeView,
+    project: &'a ProjectName,
+    name: &str,
+) -> ApiResult<(&'a RevisionKey, &'a RevisionRecord)> {
+    let found = view.state.revisions_of(project).find(|(key, _)| view.version_name(key) == name);
+    let name = format!("{project} {name}");
+    let (key, revision) = found.ok_or(Refusal::NotFound { what: "version", name })?;
+    Ok((key, revision))
 }
 
 /// Parses a service's name.

@@ -190,12 +190,17 @@ fn api_backend(
     let Services { config, node, mesh, .. } = services;
     let clock = services.clock;
     let volumes = Arc::clone(&services.volumes);
+    let recorder = Arc::clone(&services.recorder);
     DaemonHandle {
         requests: node.requests.clone(),
         backup_jobs,
         views: fizz_api::ViewSource::new(node.views.clone()),
         events: Arc::clone(&services.log),
         history: services.recorder.history.clone(),
+        open_runs: Some(Arc::new(move |project| {
+            let recorder = Arc::clone(&recorder);
+            Box::pin(async move { recorder.open_runs(&project).await })
+        })),
         alerts: Arc::clone(alerts) as _,
         runtime: Arc::clone(&services.runtime),
         taken_ports_and_names: query_external_uses(&services.inspector),

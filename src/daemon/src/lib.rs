@@ -44,6 +44,7 @@ mod mesh;
 mod node_handle;
 mod persistence;
 mod redaction;
+mod sealed_values;
 mod services;
 mod shared_vault;
 pub mod store;

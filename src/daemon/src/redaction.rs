@@ -61,6 +61,19 @@ impl Redactor {
         Self(Some(SecretTexts::of_values(values)))
     }
 
+    /// The redactor that removes all text.
+    pub(crate) fn withholding() -> Self {
+        Self(None)
+    }
+
+    /// The same redactor, which also removes these values.
+    pub(crate) fn and<'a>(mut self, values: impl Iterator<Item = &'a [u8]>) -> Self {
+        if let Some(texts) = &mut self.0 {
+            texts.add_values(values);
+        }
+        self
+    }
+
     /// Whether it removes all text.
     pub(crate) fn withholds_all(&self) -> bool {
         self.0.is_none()

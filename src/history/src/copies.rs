@@ -9,9 +9,9 @@ use fizz_model::{NodeId, WallTime};
 use rusqlite::{Connection, params};
 
 use crate::{
-    Error, History, Kind,
+    Error, History,
     database::{Durability, FORMAT_VERSION, integer},
-    entries::{self, EntryWriter, StoredEntry},
+    entries::{self, EntryKind, EntryWriter, StoredEntry},
     retention,
 };
 
@@ -25,7 +25,29 @@ const BATCH_BYTES: usize = 512 << 10;
 const SAMPLES_BACKLOG_MS: u64 = 3_600_000;
 
 /// The kinds that are copied, the most important first.
-const COPIED: [Kind; 4] = [Kind::Audit, Kind::Exit, Kind::Event, Kind::Sample];
+const COPIED: [EntryKind; 5] =
+    [EntryKind::Audit, EntryKind::Exit, EntryKind::Run, EntryKind::Event, EntryKind::Sample];
+
+/// A kind of entries that a holder gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// An event.
+    Event = 1,
+    /// An entry of the audit trail.
+    Audit = 2,
+    /// The exit of a container, and the output that a version keeps of it.
+    Exit = 3,
+    /// One measurement of a node and its services.
+    Sample = 4,
+    /// The measurements of five minutes. Each node derives them from the samples that it has.
+    Rollup = 5,
+}
+
+impl Kind {
+    fn includes(self, kind: EntryKind) -> bool {
+        self as u8 == kind as u8 || (self, kind) == (Self::Exit, EntryKind::Run)
+    }
+}
 
 /// The last sequence number that a holder has of each kind, by the number of the kind.
 pub type CopyCursor = BTreeMap<u8, i64>;
@@ -60,7 +82,7 @@ impl History {
             return Err(Error::NewerFormat(version.into()));
         }
         let batch: Batch = postcard::from_bytes(rest)?;
-        let has_audit = batch.iter().any(|(kind, _)| *kind == Kind::Audit as u8);
+        let has_audit = batch.iter().any(|(kind, _)| *kind == EntryKind::Audit as u8);
         let durability = if has_audit { Durability::Immediate } else { Durability::Eventual };
         self.write(move |database, now| {
             let cursor = database.transaction(durability, |transaction| {
@@ -98,10 +120,10 @@ fn read_batch(
     )?;
     let mut batch = Batch::new();
     let mut bytes = 0;
-    for kind in COPIED.into_iter().filter(|kind| kinds.contains(kind)) {
+    for kind in COPIED.into_iter().filter(|kind| kinds.iter().any(|it| it.includes(*kind))) {
         let last = cursor.entry(kind as u8).or_default();
         let backlog = integer(now.0.saturating_sub(SAMPLES_BACKLOG_MS).saturating_mul(1000));
-        let after = if kind == Kind::Sample { backlog.max(*last) } else { *last };
+        let after = if kind == EntryKind::Sample { backlog.max(*last) } else { *last };
         let mut rows = statement.query(params![kind as u8, me.0.to_be_bytes(), after])?;
         let mut list = Vec::new();
         while bytes < BATCH_BYTES

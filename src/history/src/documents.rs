@@ -10,7 +10,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     Error, History,
     database::integer,
-    entries::{Entry, Kind, blob, text},
+    entries::{Entry, EntryKind, blob, text},
 };
 
 /// Which entries a query returns.
@@ -77,7 +77,7 @@ impl History {
     /// Records an event. The caller has removed secrets from it.
     pub fn record_event(&self, event: &Event) {
         self.record(
-            Kind::Event,
+            EntryKind::Event,
             event.at_ms,
             (event.project.as_ref(), event.service.as_ref()),
             event,
@@ -86,17 +86,17 @@ impl History {
 
     /// Records an entry of the audit trail.
     pub fn record_audit(&self, entry: &AuditEntry) {
-        self.record(Kind::Audit, entry.at_ms, (entry.project.as_ref(), None), entry);
+        self.record(EntryKind::Audit, entry.at_ms, (entry.project.as_ref(), None), entry);
     }
 
     /// Records the exit of a container. The caller has removed secrets from it.
     pub fn record_exit(&self, exit: &ContainerExit) {
-        self.record(Kind::Exit, exit.at_ms, (Some(&exit.project), Some(&exit.service)), exit);
+        self.record(EntryKind::Exit, exit.at_ms, (Some(&exit.project), Some(&exit.service)), exit);
     }
 
-    fn record(
+    pub(crate) fn record(
         &self,
-        kind: Kind,
+        kind: EntryKind,
         at_ms: u64,
         (project, service): (Option<&String>, Option<&String>),
         document: &impl Serialize,
@@ -114,7 +114,8 @@ impl History {
 
     /// The first events of a selection.
     pub async fn events(&self, selection: Selection, limit: usize) -> Result<Page<Event>, Error> {
-        self.read(move |connection| page(connection, Kind::Event, &selection, limit, "ASC")).await
+        self.read(move |connection| page(connection, EntryKind::Event, &selection, limit, "ASC"))
+            .await
     }
 
     /// The first audit entries of a selection.
@@ -123,7 +124,8 @@ impl History {
         selection: Selection,
         limit: usize,
     ) -> Result<Page<AuditEntry>, Error> {
-        self.read(move |connection| page(connection, Kind::Audit, &selection, limit, "ASC")).await
+        self.read(move |connection| page(connection, EntryKind::Audit, &selection, limit, "ASC"))
+            .await
     }
 
     /// The last exits of a selection, newest first.
@@ -133,15 +135,15 @@ impl History {
         limit: usize,
     ) -> Result<Vec<ContainerExit>, Error> {
         let page = self
-            .read(move |connection| page(connection, Kind::Exit, &selection, limit, "DESC"))
+            .read(move |connection| page(connection, EntryKind::Exit, &selection, limit, "DESC"))
             .await?;
         Ok(page.items)
     }
 }
 
-fn page<T: DeserializeOwned>(
+pub(crate) fn page<T: DeserializeOwned>(
     connection: &Connection,
-    kind: Kind,
+    kind: EntryKind,
     selection: &Selection,
     limit: usize,
     order: &str,

@@ -8,7 +8,7 @@ use crate::database::{Database, Durability, Error, integer};
 
 /// The kind of an entry. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub(crate) enum EntryKind {
     /// An event.
     Event = 1,
     /// An entry of the audit trail.
@@ -19,11 +19,13 @@ pub enum Kind {
     Sample = 4,
     /// The measurements of five minutes. Each node derives them from the samples that it has.
     Rollup = 5,
+    /// The output of a migration or of a failed replica.
+    Run = 6,
 }
 
 /// An entry that is not written yet.
 pub(crate) struct Entry {
-    pub(crate) kind: Kind,
+    pub(crate) kind: EntryKind,
     pub(crate) at: WallTime,
     pub(crate) project: Option<String>,
     pub(crate) service: Option<String>,
@@ -74,7 +76,7 @@ impl<'a> EntryWriter<'a> {
     }
 
     /// The highest sequence number of an origin's entries, or 0.
-    pub(crate) fn last_sequence(&mut self, kind: Kind, origin: NodeId) -> Result<i64, Error> {
+    pub(crate) fn last_sequence(&mut self, kind: EntryKind, origin: NodeId) -> Result<i64, Error> {
         let origin = origin.0.to_be_bytes();
         Ok(self.last_sequence.query_row(params![kind as u8, origin], |row| row.get(0))?)
     }
@@ -82,7 +84,7 @@ impl<'a> EntryWriter<'a> {
     /// Stores an entry, in place of one with the same kind, origin and sequence number.
     pub(crate) fn insert(
         &mut self,
-        kind: Kind,
+        kind: EntryKind,
         origin: NodeId,
         entry: &StoredEntry,
     ) -> Result<(), Error> {
@@ -101,7 +103,7 @@ pub(crate) fn append(
     entries: &[Entry],
     now: WallTime,
 ) -> Result<(), Error> {
-    let has_only_samples = entries.iter().all(|entry| entry.kind == Kind::Sample);
+    let has_only_samples = entries.iter().all(|entry| entry.kind == EntryKind::Sample);
     let durability = if has_only_samples { Durability::Eventual } else { Durability::Immediate };
     database.transaction(durability, |transaction| {
         let mut writer = EntryWriter::new(transaction)?;

@@ -10,16 +10,16 @@ mod documents;
 mod entries;
 mod logs;
 mod retention;
+mod runs;
 mod samples;
 mod store;
 #[cfg(test)]
 mod tests;
 mod usage;
 
-pub use copies::{COPIES_BYTES_MAX, CopyCursor};
+pub use copies::{COPIES_BYTES_MAX, CopyCursor, Kind};
 pub use database::{Error, SIZE_MIN};
 pub use documents::{Page, Selection, is_recorded};
-pub use entries::Kind;
 pub use logs::{LOG_BYTES_MAX, SavedLine, SavedLog};
 pub use store::History;
 pub use usage::{SAMPLE_INTERVAL, Sample, Steps, UsageSubject, merge_usage};

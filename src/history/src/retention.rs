@@ -4,8 +4,9 @@ use fizz_model::WallTime;
 use rusqlite::{Connection, params};
 
 use crate::{
-    Error, Kind,
+    Error,
     database::{Database, Durability, SIZE_MIN, integer},
+    entries::EntryKind,
     samples::{self, SAMPLES_KEPT_MS},
 };
 
@@ -14,11 +15,12 @@ const DAY_MS: u64 = 24 * 3_600_000;
 const LOGS_KEPT_MS: u64 = 7 * DAY_MS;
 
 /// How long entries are kept, in the order in which they make room.
-const KEPT_MS: [(Kind, u64); 4] = [
-    (Kind::Rollup, 30 * DAY_MS),
-    (Kind::Event, 30 * DAY_MS),
-    (Kind::Exit, 30 * DAY_MS),
-    (Kind::Audit, 366 * DAY_MS),
+const KEPT_MS: [(EntryKind, u64); 5] = [
+    (EntryKind::Rollup, 30 * DAY_MS),
+    (EntryKind::Event, 30 * DAY_MS),
+    (EntryKind::Run, 30 * DAY_MS),
+    (EntryKind::Exit, 30 * DAY_MS),
+    (EntryKind::Audit, 366 * DAY_MS),
 ];
 
 /// The time between two searches for old entries, once a search has found none.
@@ -92,7 +94,7 @@ fn remove_logs(connection: &Connection, before_ms: u64) -> Result<bool, Error> {
     Ok(connection.execute(statement, params![integer(before_ms), CHUNKS_PER_STEP])? > 0)
 }
 
-fn remove_entries(connection: &Connection, kind: Kind, before_ms: u64) -> Result<bool, Error> {
+fn remove_entries(connection: &Connection, kind: EntryKind, before_ms: u64) -> Result<bool, Error> {
     let statement = "DELETE FROM entries WHERE rowid IN (SELECT rowid FROM entries WHERE kind = ?1 AND at_ms < ?2 ORDER BY at_ms LIMIT ?3)";
     let deleted =
         connection.execute(statement, params![kind as u8, integer(before_ms), ENTRIES_PER_STEP])?;

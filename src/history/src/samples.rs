@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     database::{Error, integer},
-    entries::{self, EntryWriter, Kind, StoredEntry},
+    entries::{self, EntryKind, EntryWriter, StoredEntry},
 };
 
 /// How long samples are kept before they are rolled up.
@@ -77,7 +77,7 @@ pub(crate) fn encode<'a>(
 pub(crate) fn roll_up(connection: &Connection, before_ms: u64) -> Result<bool, Error> {
     let oldest = "SELECT min(at_ms) FROM entries WHERE kind = ?1";
     let oldest: Option<i64> =
-        connection.query_row(oldest, [Kind::Sample as u8], |row| row.get(0))?;
+        connection.query_row(oldest, [EntryKind::Sample as u8], |row| row.get(0))?;
     let start = oldest.map(|at_ms| at_ms.max(0).unsigned_abs() / ROLLUP_MS * ROLLUP_MS);
     let Some(start) = start.filter(|start| start + ROLLUP_MS <= before_ms) else {
         return Ok(false);
@@ -85,7 +85,7 @@ pub(crate) fn roll_up(connection: &Connection, before_ms: u64) -> Result<bool, E
     let mut totals: BTreeMap<NodeId, Totals> = BTreeMap::new();
     let mut statement = connection
         .prepare("DELETE FROM entries WHERE kind = ?1 AND at_ms < ?2 RETURNING origin, data")?;
-    let mut rows = statement.query(params![Kind::Sample as u8, integer(start + ROLLUP_MS)])?;
+    let mut rows = statement.query(params![EntryKind::Sample as u8, integer(start + ROLLUP_MS)])?;
     while let Some(row) = rows.next()? {
         totals.entry(entries::origin(row, 0)).or_default().add(entries::blob(row, 1), |_| true);
     }
@@ -95,7 +95,7 @@ pub(crate) fn roll_up(connection: &Connection, before_ms: u64) -> Result<bool, E
     for (origin, mut total) in totals {
         // Copies of samples can arrive after others of the same time were rolled up.
         let earlier = "SELECT data FROM entries WHERE kind = ?1 AND origin = ?2 AND sequence = ?3";
-        let key = params![Kind::Rollup as u8, origin.0.to_be_bytes(), at_ms];
+        let key = params![EntryKind::Rollup as u8, origin.0.to_be_bytes(), at_ms];
         connection
             .query_row(earlier, key, |row| {
                 total.add(entries::blob(row, 0), |_| true);
@@ -105,7 +105,7 @@ pub(crate) fn roll_up(connection: &Connection, before_ms: u64) -> Result<bool, E
         let series = total.series.iter().map(|(name, values)| (name.as_str(), values));
         let data = encode(&total.node_name, total.samples, series)?;
         let rollup = StoredEntry { sequence: at_ms, at_ms, project: None, service: None, data };
-        writer.insert(Kind::Rollup, origin, &rollup)?;
+        writer.insert(EntryKind::Rollup, origin, &rollup)?;
     }
     Ok(has_rolled_up)
 }

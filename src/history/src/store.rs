@@ -13,7 +13,7 @@ use tracing::warn;
 
 use crate::{
     database::{self, Database, Error},
-    entries::{self, Entry, Kind},
+    entries::{self, Entry, EntryKind},
     retention,
 };
 
@@ -101,7 +101,7 @@ impl History {
             match result {
                 Ok(()) => {
                     shared.written.send_replace(());
-                    if entries.iter().any(|entry| entry.kind != Kind::Sample) {
+                    if entries.iter().any(|entry| entry.kind != EntryKind::Sample) {
                         shared.written_besides_samples.send_replace(());
                     }
                 }
@@ -161,7 +161,7 @@ impl History {
     pub(crate) fn enqueue(&self, entry: Entry) {
         let mut queue = lock(&self.0.queue);
         let bytes_max =
-            if entry.kind == Kind::Audit { 2 * QUEUE_BYTES_MAX } else { QUEUE_BYTES_MAX };
+            if entry.kind == EntryKind::Audit { 2 * QUEUE_BYTES_MAX } else { QUEUE_BYTES_MAX };
         if queue.bytes < bytes_max {
             queue.bytes += entry.data.len();
             queue.entries.push(entry);

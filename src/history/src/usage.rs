@@ -7,9 +7,9 @@ use fizz_wire::{Usage, UsagePoint, UsageSeries};
 use rusqlite::{Connection, params};
 
 use crate::{
-    Error, History, Kind, Selection,
+    Error, History, Selection,
     database::integer,
-    entries::{self, Entry},
+    entries::{self, Entry, EntryKind},
     samples::{ROLLUP_MS, SAMPLES_KEPT_MS, Totals, encode, usage, values, zip},
 };
 
@@ -66,7 +66,7 @@ impl History {
         let series = [("", values(sample.node))].into_iter().chain(services);
         // Integers and text can always be serialized.
         let Ok(data) = encode(&sample.node_name, 1, series) else { return };
-        self.enqueue(Entry { kind: Kind::Sample, at, project: None, service: None, data });
+        self.enqueue(Entry { kind: EntryKind::Sample, at, project: None, service: None, data });
     }
 
     /// A series for each node, or for each service on each node, of which this node has measurements.
@@ -93,7 +93,7 @@ fn read_series(
     let since = integer(selection.since.0);
     let until = integer(selection.until.0);
     let mut rows =
-        statement.query(params![Kind::Sample as u8, Kind::Rollup as u8, since, until])?;
+        statement.query(params![EntryKind::Sample as u8, EntryKind::Rollup as u8, since, until])?;
     while let Some(row) = rows.next()? {
         let step = row.get::<_, i64>(1)?.unsigned_abs() / step_ms * step_ms;
         steps

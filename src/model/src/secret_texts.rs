@@ -38,6 +38,11 @@ impl SecretTexts {
         Self(texts)
     }
 
+    /// Adds the texts of more values.
+    pub fn add_values<'a>(&mut self, values: impl Iterator<Item = &'a [u8]>) {
+        self.0.extend(Self::of_values(values).0);
+    }
+
     /// Replaces each secret in a text.
     pub fn redact(&self, text: &mut String) {
         self.replace(text, vec![]);

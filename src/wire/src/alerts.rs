@@ -94,6 +94,8 @@ text_enum! {
         MigrationFailed = "migration_failed",
         /// A replica runs another image than the one that its service is pinned to.
         ImageMismatch = "image_mismatch",
+        /// A service keeps crashing, and began to within ten minutes after the rollout of its version.
+        VersionCrashing = "version_crashing",
     }
 }
 

@@ -133,8 +133,8 @@ pub use project_rights::{ProjectAccess, ProjectAction, ProjectRight};
 pub use reboot::{NodeReboot, Reboot, RebootStage, RebootState, StartReboot};
 pub use rollouts::{
     ChangeKind, Explanation, Migrate, Move, NodeVerdict, OutputKind, OutputSection, Rebalance,
-    ReplicaPlace, Revision, RevisionChange, Rollback, RolloutAction, RolloutVerb, VersionOutput,
-    VersionResult, VersionStage,
+    ReplicaPlace, Revision, RevisionChange, Rollback, RolloutAction, RolloutVerb, RunOutput,
+    VersionOutput, VersionResult, VersionStage,
 };
 pub use secret_value::SecretValue;
 pub use secrets::{

@@ -190,6 +190,23 @@ pub struct OutputSection {
     pub note: Option<String>,
 }
 
+/// The output of one run of a migration, or of a replica that has failed.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RunOutput {
+    /// Its project.
+    pub project: String,
+    /// The number of the version that it ran for.
+    pub version: u64,
+    /// When that version was applied.
+    pub version_ms: u64,
+    /// The id of its container.
+    pub container_id: String,
+    /// When it ended or became unhealthy. Absent while a migration runs.
+    pub ended_ms: Option<u64>,
+    /// What it has written.
+    pub output: OutputSection,
+}
+
 text_enum! {
     /// What has written a part of a version's output.
     pub enum OutputKind {

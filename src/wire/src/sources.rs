@@ -25,6 +25,8 @@ text_enum! {
         Failed = "failed",
         /// The rollout has failed, and the project has returned to an earlier version.
         RolledBack = "rolled_back",
+        /// The version has rolled out, but a service of it kept crashing while it was watched.
+        Crashing = "crashing",
         /// A user has rolled back or deployed another version. It stays until the source changes.
         Overridden = "overridden",
         /// Nothing is deployed.

@@ -83,6 +83,7 @@ impl TestApi {
             Arc::clone(&runtime),
         ));
         let backend = DaemonHandle {
+            open_runs: None,
             requests,
             backup_jobs: mpsc::channel(1).0,
             alerts: Arc::new(no_cluster::Problems(view.clone())),

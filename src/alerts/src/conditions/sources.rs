@@ -4,7 +4,7 @@ use fizz_cluster::state::{FailedRolloutRecord, Failures};
 use fizz_model::{Millis, ProjectName, WallTime};
 use fizz_node::{
     NodeView,
-    sources::{FollowedImage, Hold, Source, SourceState},
+    sources::{AutomaticRollout, FollowedImage, Hold, Source, SourceState},
 };
 use fizz_wire::AlertKind;
 
@@ -24,7 +24,7 @@ pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment
         assessment.source(
             SubjectPrefix::Source.subject(source.project),
             source.project,
-            verdict(&source, now),
+            verdict(view, &source, now),
         );
     }
     let failed = view.state.failed_rollouts().iter().filter_map(|(project, _)| {
@@ -34,7 +34,7 @@ pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment
         if is_reported {
             return None;
         }
-        Some(failed_rollout(project, view.failed_rollout(project)?))
+        Some(failed_rollout(view, project, view.failed_rollout(project)?))
     });
     assessment.problems(failed);
     assessment
@@ -53,7 +53,7 @@ fn problem(
     condition
 }
 
-fn verdict(source: &Source<'_>, now: WallTime) -> Verdict {
+fn verdict(view: &NodeView, source: &Source<'_>, now: WallTime) -> Verdict {
     let project = source.project;
     let problem = |what: &str| {
         let title = format!("the source of {project} {what}");
@@ -72,7 +72,8 @@ fn verdict(source: &Source<'_>, now: WallTime) -> Verdict {
             .then(|| problem("is unavailable").because(&*failures.reason, hint).into())
     };
     match source.state() {
-        SourceState::Current | SourceState::Overridden => Verdict::Ok,
+        // The service that crashes has the problem, for as long as it does.
+        SourceState::Current | SourceState::Overridden | SourceState::Crashing(..) => Verdict::Ok,
         SourceState::Paused => Verdict::Stopped("paused"),
         SourceState::RollingOut => Verdict::Changing("rolling out".to_owned(), None),
         SourceState::Preparing => source.failures().and_then(outage).unwrap_or_else(|| {
@@ -93,7 +94,7 @@ fn verdict(source: &Source<'_>, now: WallTime) -> Verdict {
         SourceState::Failed(reason) => {
             problem("can't be deployed").because(one_line(reason), &*see_logs).into()
         }
-        SourceState::RolloutFailed(failure) => failed_rollout(project, failure).into(),
+        SourceState::RolloutFailed(failure) => failed_rollout(view, project, failure).into(),
     }
 }
 
@@ -105,7 +106,11 @@ fn one_line(text: &str) -> String {
     text.lines().map(str::trim).collect::<Vec<_>>().join("; ")
 }
 
-fn failed_rollout(project: &ProjectName, failure: &FailedRolloutRecord) -> Condition {
+fn failed_rollout(
+    view: &NodeView,
+    project: &ProjectName,
+    failure: &FailedRolloutRecord,
+) -> Condition {
     let outcome =
         failure.returned_to.map(|version| format!(", and was rolled back to version {version}"));
     let title = format!(
@@ -113,8 +118,19 @@ fn failed_rollout(project: &ProjectName, failure: &FailedRolloutRecord) -> Condi
         failure.subject,
         outcome.unwrap_or_default()
     );
-    // Only `--since` includes the logs of the containers that the rollback has removed.
-    let hint = format!("see `fizz -p {project} logs --since 24h`, then deploy a fix");
+    // An update that was refused has no version.
+    let failed = view.state.revisions_of(project).find(|(key, revision)| {
+        key.version == failure.version
+            && AutomaticRollout::of(&revision.model, key.version)
+                .is_some_and(|it| it.subject == failure.subject)
+    });
+    let hint = match failed {
+        Some((key, _)) => {
+            let version = view.version_name(key);
+            format!("see `fizz history {project} --logs {version}`, then deploy a fix")
+        }
+        None => "deploy a fix".to_owned(),
+    };
     problem(
         AlertKind::RolloutFailed,
         SubjectPrefix::Source.subject(project),

@@ -7,3 +7,4 @@ mod outages;
 mod outside_stops;
 mod replacements;
 mod turns;
+mod versions;

@@ -37,8 +37,8 @@ use fizz_cluster::{
 use fizz_federation::Invitation;
 use fizz_history::History;
 use fizz_model::{
-    BlobDigest, ChannelName, ClusterId, Millis, NodeId, TokenId, WallTime, federation::Roster,
-    spec::ProjectSpec,
+    BlobDigest, ChannelName, ClusterId, Millis, NodeId, ProjectName, TokenId, WallTime,
+    federation::Roster, spec::ProjectSpec,
 };
 use fizz_node::{NodeView, Now, Refusal, Request, Response};
 use fizz_registry::NodeImages;
@@ -67,6 +67,10 @@ pub type TakenPortsAndNames = Arc<
         + Send
         + Sync,
 >;
+
+/// Reads the output of a project's migrations that still run on this node, and of its runs that have just ended.
+pub type OpenRuns =
+    Arc<dyn Fn(ProjectName) -> BoxFuture<'static, Vec<wire::RunOutput>> + Send + Sync>;
 
 /// Reads the daemon's monotonic clock and its wall clock.
 pub type Clock = Arc<dyn Fn() -> Now + Send + Sync>;
@@ -362,6 +366,8 @@ pub struct DaemonHandle {
     pub events: Arc<EventLog>,
     /// What this node has recorded.
     pub history: History,
+    /// Reads the output that the history does not have yet, if this node records any.
+    pub open_runs: Option<OpenRuns>,
     /// The problems of the cluster.
     pub alerts: Arc<dyn Alerts>,
     /// The container runtime.

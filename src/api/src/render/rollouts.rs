@@ -76,15 +76,6 @@ fn add_stage(view: &NodeView, project: &ProjectName, revision: &mut wire::Revisi
     });
 }
 
-/// The name of a version: `3`, or `3.1a2b` if several have that number.
-pub(crate) fn version_name(view: &NodeView, key: &RevisionKey) -> String {
-    if has_conflict(view, key) {
-        format!("{}.{}", key.version, key.short())
-    } else {
-        key.version.to_string()
-    }
-}
-
 fn has_conflict(view: &NodeView, key: &RevisionKey) -> bool {
     view.state
         .revisions_of(&key.project)
@@ -110,6 +101,7 @@ fn revision(
     let (result, failure) = match result {
         VersionResult::RollingOut => (wire::VersionResult::RollingOut, None),
         VersionResult::Deployed => (wire::VersionResult::Deployed, None),
+        VersionResult::Crashing(reason) => (wire::VersionResult::Crashing, Some(reason)),
         VersionResult::Failed(reason) => (wire::VersionResult::Failed, Some(reason)),
         VersionResult::RolledBack => (wire::VersionResult::RolledBack, None),
         VersionResult::Replaced => (wire::VersionResult::Replaced, None),
@@ -117,7 +109,7 @@ fn revision(
     wire::Revision {
         version: key.version,
         content: key.content.to_string(),
-        name: version_name(view, key),
+        name: view.version_name(key),
         conflict: has_conflict(view, key),
         at_ms: record.created.0,
         by: record.created_by.to_string(),

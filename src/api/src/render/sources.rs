@@ -30,6 +30,9 @@ pub(crate) fn source(view: &NodeView, source: &Source<'_>) -> wire::Source {
             }
             None => (wire::SourceState::Failed, failure.reason.clone()),
         },
+        SourceState::Crashing(service, crash_loop) => {
+            (wire::SourceState::Crashing, format!("{service}: {}", crash_loop.reason))
+        }
         SourceState::Overridden => {
             let detail = match source.running().and_then(|it| it.skipped) {
                 Some(skipped) => format!("commit {:.7} was rolled back", skipped.commit),

@@ -29,6 +29,7 @@ mod source_access;
 mod source_logs;
 pub(crate) mod sources;
 mod variables;
+mod version_output;
 mod earlier_copies;
 pub(crate) mod engine;
 mod events;
@@ -252,6 +253,13 @@ fn rollouts() -> Vec<Route> {
             .summary("Lists the stored versions of a deployment, newest first")
             .query::<rollouts::RevisionsQuery>()
             .list_response::<wire::Revision>("Versions"),
+        Route::get(
+            "/v1/deployments/{project}/revisions/{version}/output",
+            deploy(Project),
+            version_output::get,
+        )
+        .summary("Shows the output of a version's build, its migrations and its failed replicas")
+        .response::<wire::VersionOutput>("200", "The output"),
         Route::post("/v1/deployments/{project}/rollback", deploy(Project), rollouts::roll_back)
             .summary("Rolls a deployment, or one of its services, back to an earlier version")
             .json_body::<wire::Rollback>()

@@ -2,7 +2,7 @@
 
 use axum::{Json, extract::State, http::HeaderMap};
 use fizz_model::ProjectName;
-use fizz_node::{Refusal, sources::Provenance};
+use fizz_node::sources::Provenance;
 use fizz_wire as wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -10,10 +10,10 @@ use utoipa::IntoParams;
 use crate::{
     app::App,
     extract::{PathParams, QueryParams},
-    lookup::parse_project,
+    lookup::{self, parse_project},
     members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
-    render::{self, rollouts::version_name},
+    render,
 };
 
 /// The part of the output that the client wants.
@@ -69,7 +69,7 @@ pub(super) async fn log(
     })))
 }
 
-async fn log_of_version(
+pub(super) async fn log_of_version(
     app: &App,
     scope: Scope,
     project: &ProjectName,
@@ -77,16 +77,11 @@ async fn log_of_version(
     since: u64,
 ) -> ApiResult<wire::SourceLog> {
     let view = app.backend.view();
-    let found =
-        view.state.revisions_of(project).find(|(key, _)| version_name(&view, key) == version);
-    let Some((_, revision)) = found else {
-        let name = format!("{project} {version}");
-        return Err(ApiError::Refused(Refusal::NotFound { what: "version", name }));
-    };
+    let (_, revision) = lookup::version(&view, project, version)?;
     let Some(provenance) = Provenance::of(&revision.model) else {
         return Err(ApiError::hinted(
             format!("version {version} of `{project}` did not come from a source"),
-            "Fizz does not keep the output of `fizz up`",
+            "Fizz does not keep the output of the builds of `fizz up`",
         ));
     };
     let own = app.delivery()?.stored_log(project, provenance.time_ms, since).await;

@@ -4,9 +4,9 @@
 
 use clap::Args;
 use fizz_model::WallTime;
-use fizz_wire::{ChangeKind, Revision, RevisionChange};
+use fizz_wire::{ChangeKind, Revision, RevisionChange, VersionResult};
 
-use super::target::Target;
+use super::{target::Target, version_output};
 use crate::{
     error::CliError,
     invocation::Invocation,
@@ -24,6 +24,9 @@ pub(crate) struct HistoryArgs {
     /// A project, or a service of the current project [default: the current project]
     #[arg(value_name = "PROJECT|SERVICE")]
     pub(crate) target: Option<String>,
+    /// Show the output of this version's build, migrations and failed replicas
+    #[arg(long, value_name = "VERSION")]
+    pub(crate) logs: Option<String>,
     #[command(flatten)]
     pub(crate) listing: Listing,
 }
@@ -31,6 +34,10 @@ pub(crate) struct HistoryArgs {
 /// `fizz history`.
 pub(crate) async fn history(invocation: &Invocation, args: HistoryArgs) -> Result<(), CliError> {
     let target = Target::find(invocation, args.target.as_deref()).await?;
+    if let Some(version) = &args.logs {
+        return version_output::show(invocation, &target.project, version, args.listing.format)
+            .await;
+    }
     let mut versions = invocation.client.revisions_with_callers(&target.project).await?;
     if let Some(service) = &target.service {
         versions = versions_of_service(versions, service);
@@ -64,7 +71,9 @@ fn notes(versions: &[Revision], target: &Target) -> Vec<String> {
         }
         if let Some(reason) = &version.failure {
             let reason = reason.replace(char::is_control, " ");
-            notes.push(format!("Version {} has failed: {reason}", version.name));
+            let is_crashing = version.result == Some(VersionResult::Crashing);
+            let what = if is_crashing { "kept crashing" } else { "has failed" };
+            notes.push(format!("Version {} {what}: {reason}", version.name));
         }
     }
     if let Some(conflict) = versions.iter().find(|it| it.conflict) {
@@ -75,9 +84,13 @@ fn notes(versions: &[Revision], target: &Target) -> Vec<String> {
             conflict.name
         ));
     }
-    if let Some(newest) = versions.iter().find(|it| it.has_source) {
+    if let Some(newest) = versions
+        .iter()
+        .find(|it| it.failure.is_some())
+        .or_else(|| versions.iter().find(|it| it.has_source))
+    {
         notes.push(format!(
-            "To see the output of a version's build, run `fizz git logs {} --version {}`.",
+            "To see the output of a version, run `fizz history {} --logs {}`.",
             target.project, newest.name
         ));
     }

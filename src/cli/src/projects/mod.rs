@@ -15,4 +15,5 @@ pub(crate) mod replica_counts;
 mod selected;
 pub(crate) mod selection;
 pub(crate) mod target;
+pub(crate) mod version_output;
 pub(crate) mod rollout;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use fizz_wire::{Source, SourceLogLine, SourceState};
+use fizz_wire::{Source, SourceLogLine, SourceState, VersionResult};
 use tokio::time::sleep;
 
-use crate::{error::CliError, invocation::Invocation};
+use crate::{error::CliError, invocation::Invocation, projects::version_output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -61,6 +61,12 @@ pub(super) async fn log_of_version(
     project: &str,
     version: &str,
 ) -> Result<(), CliError> {
+    match invocation.client.version_output(project, version).await {
+        Ok(output) => return version_output::print(invocation, version, &output),
+        // A node with release 0.6 has only the output of the build.
+        Err(error) if error.is_not_found() => {}
+        Err(error) => return Err(error),
+    }
     let log = invocation.client.source_log_of_version(project, version).await?;
     for line in &log.lines {
         invocation.output.line(line)?;
@@ -117,6 +123,12 @@ pub(super) async fn attempt_after(
             output.note(&format!("{project} is up to date."));
             return Ok(());
         }
+        SourceState::Crashing => {
+            output.warn(&format!(
+                "{project} runs {subject}, which kept crashing: {detail}\n  hint: see `fizz status`"
+            ));
+            return Ok(());
+        }
         SourceState::Overridden => {
             output.note(&format!("{project} keeps the version that a user chose. To replace it, run `fizz git sync {project} --force`."));
             return Ok(());
@@ -135,7 +147,22 @@ pub(super) async fn attempt_after(
         | SourceState::Other(_)
         | _) => format!("the source of {project} is {other}"),
     };
+    print_failed_containers(invocation, project, &current).await;
     Err(CliError::Failed(problem))
+}
+
+/// Prints the last lines of the containers that have failed, if the source's state is that of a failed rollout.
+async fn print_failed_containers(invocation: &Invocation, project: &str, source: &Source) {
+    let versions = invocation.client.revisions(project).await.unwrap_or_default();
+    let mut failed = versions.iter().filter(|it| it.result == Some(VersionResult::Failed));
+    let version = if source.state == SourceState::RolledBack {
+        failed.next()
+    } else {
+        failed.find(|it| it.failure.as_ref() == Some(&source.detail))
+    };
+    if let Some(version) = version {
+        version_output::print_failures(invocation, project, version).await;
+    }
 }
 
 /// What the last attempt was about.

@@ -54,7 +54,7 @@ pub(crate) enum GitCommand {
         /// Follow the output until the attempt has ended
         #[arg(short, long)]
         follow: bool,
-        /// Show the output that led to this version of `fizz history`
+        /// Show the output of this version's build, migrations and failed replicas
         #[arg(long, value_name = "VERSION", conflicts_with = "follow")]
         version: Option<String>,
     },

@@ -150,6 +150,15 @@ impl Client {
         self.get(&Route::new(&["deployments", project, "revisions"]).with_flag("callers", true))
             .await
     }
+
+    /// The output of a version's build, of its migrations, and of its replicas that have failed.
+    pub async fn version_output(
+        &self,
+        project: &str,
+        version: &str,
+    ) -> Result<wire::VersionOutput, Error> {
+        self.get(&Route::new(&["deployments", project, "revisions", version, "output"])).await
+    }
 }
 
 fn removal_route(project: &str, request: &wire::RemoveDeployment) -> Route {

@@ -78,6 +78,7 @@ pub(super) enum RecordKeyEncoding {
     PastedFile(String),
     Variable(String, String),
     Bootstrap(String, String),
+    Watch(String, u64, u128),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -163,6 +164,9 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Bootstrap(GroupKey { project, group }) => {
                 Self::Bootstrap(project.to_string(), group.to_string())
             }
+            RecordKey::Watch(key) => {
+                Self::Watch(key.project.to_string(), key.version, key.content.0)
+            }
         }
     }
 }
@@ -206,11 +210,9 @@ impl RecordKeyEncoding {
             Self::Node(id) => RecordKey::Node(NodeId(id)),
             Self::Service(project, service) => RecordKey::Service(service_key(&project, &service)?),
             Self::Deployment(name) => RecordKey::Deployment(name.parse()?),
-            Self::Revision(project, version, content) => RecordKey::Revision(RevisionKey {
-                project: project.parse()?,
-                version,
-                content: ContentHash(content),
-            }),
+            Self::Revision(project, version, content) => {
+                RecordKey::Revision(revision_key(&project, version, content)?)
+            }
             Self::ProjectSecret(project, key) => {
                 RecordKey::Secret(SecretPath::Project(project.parse()?, key))
             }
@@ -292,6 +294,9 @@ impl RecordKeyEncoding {
             Self::Bootstrap(project, group) => {
                 RecordKey::Bootstrap(GroupKey { project: project.parse()?, group: group.parse()? })
             }
+            Self::Watch(project, version, content) => {
+                RecordKey::Watch(revision_key(&project, version, content)?)
+            }
         })
     }
 }
@@ -302,6 +307,10 @@ fn source_secret(secret: SourceSecret) -> RecordKey {
 
 fn service_key(project: &str, service: &str) -> Result<ServiceKey, CodecError> {
     Ok(ServiceKey { project: project.parse()?, service: service.parse()? })
+}
+
+fn revision_key(project: &str, version: u64, content: u128) -> Result<RevisionKey, CodecError> {
+    Ok(RevisionKey { project: project.parse()?, version, content: ContentHash(content) })
 }
 
 fn turn_key(project: &str, group: &str, node: u128) -> Result<TurnKey, CodecError> {

@@ -68,6 +68,7 @@ impl DaemonHandle {
             backup_jobs: self.backup_jobs,
             events: self.events,
             history: self.history,
+            open_runs: None,
             alerts: self.alerts,
             runtime: self.runtime,
             taken_ports_and_names: self.taken_ports_and_names,

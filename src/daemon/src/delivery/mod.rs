@@ -21,7 +21,6 @@ mod polls;
 mod pulled_images;
 mod repository;
 mod rollbacks;
-mod sealed_values;
 mod shared;
 mod sops;
 mod source_files;

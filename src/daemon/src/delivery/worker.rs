@@ -42,11 +42,10 @@ use super::{
     failure::Failure,
     job::{Goal, Job, Outcome},
     pulled_images::is_pulled_again,
-    sealed_values::SealedValues,
     sops::DecryptingFiles,
     source_files::SourceFiles,
 };
-use crate::redaction::Redactor;
+use crate::{redaction::Redactor, sealed_values::SealedValues};
 
 /// The argument that selects this program. The path of its root directory follows.
 pub(super) const COMMAND: &str = "load-source";

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// How long the runtime may take to return a log.
-const READ_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a removal waits until the log is stored, so that a query right after it finds the log.
 const SAVE_WAIT: Duration = Duration::from_millis(100);
@@ -129,6 +129,8 @@ impl Recorder {
                 .filter(|more| lines.len() < more.len())
                 .unwrap_or(lines);
         }
+        // The removal may come before the task that reads the last run.
+        self.save_runs(container, None, &lines);
         let bytes = lines.iter().map(|line| line.text.len()).sum::<usize>();
         let space = Arc::clone(&self.unsaved_bytes)
             .try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -183,7 +185,7 @@ impl Recorder {
 
     /// The last lines of a container, up to [`LOG_BYTES_MAX`]. The parts of a long line are joined, so that a secret
     /// is found across them.
-    async fn read_log(&self, id: &RuntimeId, tail: u64) -> Vec<SavedLine> {
+    pub(super) async fn read_log(&self, id: &RuntimeId, tail: u64) -> Vec<SavedLine> {
         let mut stream = self
             .runtime
             .logs(id, LogsRequest { follow: false, tail: Some(tail), since: None, until: None });

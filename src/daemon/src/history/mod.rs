@@ -2,10 +2,15 @@
 
 pub(crate) mod copies;
 mod exits;
+mod open_runs;
 mod removal_reason;
+mod runs;
 pub(crate) mod sampler;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use fizz_api::{EventLog, events::LogEntry};
 use fizz_history::{History, is_recorded};
@@ -43,6 +48,7 @@ pub(crate) struct Recorder {
     clock: Clock,
     log_reads: Semaphore,
     unsaved_bytes: Arc<Semaphore>,
+    runs: Mutex<open_runs::OpenRuns>,
 }
 
 impl Recorder {
@@ -59,7 +65,17 @@ impl Recorder {
         let name = config.node.name.clone();
         let log_reads = Semaphore::new(LOG_READS_MAX);
         let unsaved_bytes = Arc::new(Semaphore::new(UNSAVED_BYTES_MAX));
-        Self { history, name, view, runtime, vault, clock, log_reads, unsaved_bytes }
+        Self {
+            history,
+            name,
+            view,
+            runtime,
+            vault,
+            clock,
+            log_reads,
+            unsaved_bytes,
+            runs: Mutex::default(),
+        }
     }
 
     fn view(&self) -> Arc<NodeView> {
@@ -78,6 +94,7 @@ impl Recorder {
             state: Some(env!("CARGO_PKG_VERSION").to_owned()),
             ..Event::default()
         });
+        self.resume_runs();
         // When the daemon stops, the events until then are still recorded.
         while let Some(entry) =
             stopping.run_until_cancelled(events.next()).await.or_else(|| events.try_next())
@@ -86,6 +103,7 @@ impl Recorder {
             if !is_recorded(&event) {
                 continue;
             }
+            self.follow_runs(&event, &failures);
             if event.container_state() == Some(ContainerState::Failed)
                 && let Some(failure) = self.failure_of(&event)
             {

@@ -193,6 +193,7 @@ impl ContainerAgent {
             local_container.health_checker = None;
             local_container.back_off(Some(REPLACEMENT_BACKOFF_MIN), attempts, now.monotonic);
         }
+        self.crash_loops.container_crashed(store, id, now);
     }
 }
 

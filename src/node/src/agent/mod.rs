@@ -9,6 +9,7 @@ mod batch;
 mod bootstrap_gate;
 mod container_links;
 mod container_removal;
+mod crash_loops;
 mod dependency_gate;
 mod gates;
 mod group_gate;
@@ -55,6 +56,7 @@ use fizz_cluster::state::Outage;
 use fizz_model::{ContainerId, MonotonicTime, WallTime};
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
+use crash_loops::CrashLoops;
 use group_memory::GroupGate;
 use local_containers::LocalContainers;
 use teardown::Teardowns;
@@ -65,6 +67,7 @@ pub(super) struct ContainerAgent {
     containers: LocalContainers,
     teardowns: Teardowns,
     groups: GroupGate,
+    crash_loops: CrashLoops,
     /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons.
     quorum: Quorum,
     /// Why containers may have ended without this node seeing it.

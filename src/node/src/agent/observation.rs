@@ -422,7 +422,8 @@ impl ContainerAgent {
                 (ContainerEvent::Failed, ContainerReason::Other(&text))
             }
         };
-        if !is_expected && restarts_by_policy(restart_condition, event) {
+        let has_crashed = !is_expected && restarts_by_policy(restart_condition, event);
+        if has_crashed {
             container.back_off(first_delay, attempts, now.monotonic);
         }
         // This node stopped the container to replace or restart it. The container is withdrawn, so that it starts again
@@ -444,6 +445,9 @@ impl ContainerAgent {
         });
         store.transition(id, ContainerEvent::Started, None, now);
         store.transition(id, event, Some(reason), now);
+        if has_crashed {
+            self.crash_loops.container_crashed(store, id, now);
+        }
     }
 
     /// Adopts a container that has this node's label but no record, because the data directory is older than the

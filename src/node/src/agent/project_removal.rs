@@ -5,8 +5,11 @@ use fizz_model::{ProjectName, ServiceKey};
 
 use super::{ContainerAgent, teardown::NextStep};
 use crate::{
-    Effect, EventSubject, Failure, Now, deployments::lookup::removal_of,
-    placement::services::is_coordinator, secrets::mounts::drop_unused_secrets, store::Store,
+    Effect, EventSubject, Failure, Now,
+    deployments::{lookup::removal_of, watches::delete_obsolete_watches},
+    placement::services::is_coordinator,
+    secrets::mounts::drop_unused_secrets,
+    store::Store,
 };
 
 impl ContainerAgent {
@@ -107,6 +110,7 @@ fn delete_deployment_record(store: &mut Store, name: &ProjectName, now: Now) {
     changes.extend(revisions.map(|(key, _)| Change::Revision(key.clone(), None)));
     changes.push(Change::Deployment(name.clone(), None));
     store.write_batch(changes, now);
+    delete_obsolete_watches(store, name, now);
     drop_unused_secrets(store, now);
     store.projects.remove(name);
     store.host.advertised_inventory.recompute(&store.projects);

@@ -17,7 +17,10 @@ use super::{
 };
 use crate::{
     Activity, EventSubject, Now, RuntimeStatus,
-    deployments::{cron::next_cron_check, init::roll_back_init_containers, lookup::removal_of},
+    deployments::{
+        cron::next_cron_check, init::roll_back_init_containers, lookup::removal_of,
+        watches::record_rollout_ends,
+    },
     health::HealthChecker,
     placement::{
         container_sync::next_node_report_deadline, rebalance::drop_finished_replica_moves,
@@ -351,10 +354,13 @@ fn write_cluster_changes(
         .into_iter()
         .map(|service| ServiceKey { project: project.clone(), service });
     store.delete_service_records(deleted_services.collect(), now);
+    let mut ended = vec![];
     for (service, outcome) in outcomes {
         let key = ServiceKey { project: project.clone(), service };
         write_rollout_outcome(store, &key, outcome, now);
+        ended.push(key);
     }
+    record_rollout_ends(store, project, &ended, now);
     if has_changes {
         store.reparse_project(project);
     }

@@ -8,10 +8,13 @@ use fizz_cluster::state::{
     Change, ClusterState, RevisionKey, RevisionRecord, ServiceRecord, Stage, Template,
 };
 use fizz_compose::diff;
-use fizz_model::{ContentHash, ProjectName, ServiceName};
+use fizz_model::{ContentHash, ProjectName, ServiceKey, ServiceName};
 use serde_json::Value;
 
-use super::live_settings::has_other_settings;
+use super::{
+    live_settings::has_other_settings,
+    watches::{crash_loop_of, delete_obsolete_watches, unmarked_version, working_version_before},
+};
 use crate::{
     Now, projects::transition::deployed_services, sources::AutomaticRollout, store::Store,
 };
@@ -73,6 +76,7 @@ pub(super) fn record_revision(
     for key in surplus_revisions(&store.state, name, version, &record) {
         store.write(Change::Revision(key, None), now);
     }
+    delete_obsolete_watches(store, name, now);
 }
 
 /// The revisions for which the history has no room.
@@ -103,20 +107,26 @@ fn reserved_revisions<'a>(
     let newest = |is_wanted: &dyn Fn(&RevisionKey, &RevisionRecord) -> bool| {
         revisions.iter().rev().find(|(key, it)| is_wanted(key, it)).map(|(key, _)| *key)
     };
-    let working: BTreeMap<&ServiceName, Option<&Template>> = deployed_services(state, name)
-        .map(|(service, record)| (service, working_template(record)))
+    let working: BTreeMap<&ServiceName, Option<Template>> = deployed_services(state, name)
+        .map(|(service, record)| {
+            let key = ServiceKey { project: name.clone(), service: service.clone() };
+            (service, working_template(state, &key, record))
+        })
         .collect();
     // A service that has never worked is best rolled back to a version without it.
     let has_working = |revision: &RevisionRecord, service: &ServiceName| match (
         revision.services.get(service),
-        working.get(service).copied().flatten(),
+        working.get(service).and_then(Option::as_ref),
     ) {
         (Some(template), Some(working)) => template.is_same(working),
         (None, None) => true,
         (Some(_), None) | (None, Some(_)) => false,
     };
     let fallback = AutomaticRollout::of(&current.model, version).and_then(|it| it.fallback);
+    // A fallback that is marked with a crash loop stays, too, as its mark leads to the version before it.
+    let unmarked = fallback.map(|version| unmarked_version(state, name, version));
     let of_project = [
+        newest(&|key, _| Some(key.version) == unmarked),
         newest(&|key, _| Some(key.version) == fallback),
         newest(&|_, it| working.keys().all(|service| has_working(it, service))),
         newest(&|_, it| !has_same_services(it, current)),
@@ -135,12 +145,20 @@ fn reserved_revisions<'a>(
     reserved
 }
 
-/// The last template of a service whose rollout has succeeded, if that is known.
-fn working_template(record: &ServiceRecord) -> Option<&Template> {
-    match record.rollout.stage {
-        Stage::Done | Stage::RollingBack => Some(&record.template),
-        Stage::Progressing | Stage::Canary | Stage::Paused => record.previous.as_deref(),
-    }
+/// The last template of a service that has rolled out and has not kept crashing, if that is known.
+fn working_template(
+    state: &ClusterState,
+    key: &ServiceKey,
+    record: &ServiceRecord,
+) -> Option<Template> {
+    let rolled_out = match record.rollout.stage {
+        Stage::Done | Stage::RollingBack => &record.template,
+        Stage::Progressing | Stage::Canary | Stage::Paused => record.previous.as_deref()?,
+    };
+    let Some(((marked, _), _)) = crash_loop_of(state, key, rolled_out) else {
+        return Some(rolled_out.clone());
+    };
+    working_version_before(state, marked)?.1.services.get(&key.service).cloned()
 }
 
 fn has_same_services(first: &RevisionRecord, second: &RevisionRecord) -> bool {

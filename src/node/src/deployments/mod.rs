@@ -28,3 +28,4 @@ pub(super) mod rollout;
 pub(super) mod replica_requests;
 mod skipped_migrations;
 mod template_hash;
+pub(super) mod watches;

@@ -34,6 +34,7 @@ use super::{
     ports::conflicts,
     replace_reasons::explain_replacements,
     skipped_migrations::skip_migrations,
+    watches::{crash_loop_of, is_marked},
 };
 use crate::{
     DataChange, DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
@@ -371,20 +372,28 @@ pub fn rollback_target(
     let matching: Vec<_> =
         revisions.iter().filter(|(key, _)| is_requested(request, key)).cloned().collect();
     let Some(version) = request.version else {
-        // The default target is never a version whose rollout has just failed.
+        // The default target is never a version whose rollout has just failed, or one that kept crashing.
         let failed: Vec<(&ServiceName, Template)> = keys
             .iter()
             .filter_map(|key| Some((&key.service, failed_template(state, key)?)))
             .collect();
-        let last = revisions.into_iter().rev().find(|(_, revision)| {
+        let candidates = revisions.into_iter().rev().filter(|(_, revision)| {
             differs(state, request, &keys, revision)
                 && failed.iter().all(|(service, failed)| {
                     let template = revision.services.get(*service);
                     template.is_none_or(|template| is_other_version(template, failed))
                 })
         });
-        return last.ok_or_else(|| {
-            let reason = format!("`{name}` has no earlier version: see `fizz history {name}`");
+        let (crashing, others): (Vec<_>, Vec<_>) =
+            candidates.partition(|(key, revision)| kept_crashing(state, request, key, revision));
+        return others.into_iter().next().ok_or_else(|| {
+            let reason = match crashing.first() {
+                Some((key, _)) => format!(
+                    "version {} of `{name}` kept crashing, and no other one has worked: to return to it anyway, name it",
+                    key.version
+                ),
+                None => format!("`{name}` has no earlier version: see `fizz history {name}`"),
+            };
             Refusal::Conflict(reason)
         });
     };
@@ -407,6 +416,20 @@ pub fn rollback_target(
             Err(Refusal::Conflict(reason))
         }
     }
+}
+
+/// Whether what the request selects of a revision is marked with a crash loop.
+fn kept_crashing(
+    state: &ClusterState,
+    request: &RollbackRequest,
+    key: &RevisionKey,
+    revision: &RevisionRecord,
+) -> bool {
+    let Some(service) = &request.service else { return is_marked(state, key) };
+    let service = ServiceKey { project: key.project.clone(), service: service.clone() };
+    let template = revision.services.get(&service.service);
+    let crash_loop = template.and_then(|template| crash_loop_of(state, &service, template));
+    crash_loop.is_some_and(|((marked, _), _)| marked.version <= key.version)
 }
 
 /// Whether a rollback to a revision would change what the request selects. `keys` are the selected services.

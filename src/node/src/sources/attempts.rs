@@ -1,11 +1,11 @@
 //! A source as one node sees it: its state, and whether this node is to make an attempt to deploy it.
 
 use fizz_cluster::state::{
-    FailedRolloutRecord, Failures, PollRecord, SecretPath, SourceRecord, SourceSecret, SourceStage,
-    SourceStatusRecord, Stage,
+    CrashLoop, FailedRolloutRecord, Failures, PollRecord, SecretPath, SourceRecord, SourceSecret,
+    SourceStage, SourceStatusRecord, Stage,
 };
 use fizz_compose::diff::template_hash;
-use fizz_model::{ContentHash, ProjectName, WallTime};
+use fizz_model::{ContentHash, ProjectName, ServiceName, WallTime};
 use serde_json::json;
 
 use super::{Provenance, failures::BACKOFF_MAX, provenance::parse_fingerprint, variables_of};
@@ -42,6 +42,8 @@ pub enum SourceState<'a> {
     RollingOut,
     /// Their update has failed.
     RolloutFailed(&'a FailedRolloutRecord),
+    /// The current version has rolled out, but this service of it kept crashing.
+    Crashing(&'a ServiceName, &'a CrashLoop),
     /// A user has rolled back or deployed another version since.
     Overridden,
     /// The project runs what the source has.
@@ -215,11 +217,18 @@ impl<'a> Source<'a> {
                     SourceState::Retrying(failures)
                 } else if self.is_overridden() {
                     SourceState::Overridden
+                } else if let Some((service, crash_loop)) = self.crash_loop() {
+                    SourceState::Crashing(service, crash_loop)
                 } else {
                     SourceState::Current
                 }
             }
         }
+    }
+
+    /// The first crash loop of the current version.
+    fn crash_loop(&self) -> Option<(&'a ServiceName, &'a CrashLoop)> {
+        self.view.first_crash_loop(self.view.current_revision(self.project)?)
     }
 
     /// Whether the status has reached this node before the deployment that it reports.

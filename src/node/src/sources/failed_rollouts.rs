@@ -8,7 +8,10 @@ use fizz_model::ProjectName;
 use super::{AutomaticRollout, failures::REASON_CHARS_MAX};
 use crate::{
     Now, Refusal, RollbackRequest,
-    deployments::rollout::{RollbackMode, roll_back},
+    deployments::{
+        rollout::{RollbackMode, roll_back},
+        watches::unmarked_version,
+    },
     store::Store,
 };
 
@@ -26,18 +29,20 @@ pub(super) fn fail_rollout(
         Refusal::Conflict(format!("`{project}` is no longer at version {version}"))
     })?;
     let mut reason: String = reason.chars().take(REASON_CHARS_MAX).collect();
+    // The fallback may have been marked since this rollout began.
+    let fallback = rollout.fallback.map(|version| unmarked_version(&store.state, project, version));
     let request = RollbackRequest {
         project: project.clone(),
         service: None,
-        version: rollout.fallback,
+        version: fallback,
         content: None,
         if_version: Some(version),
         dry_run: false,
     };
     let mut returned_to = None;
-    if rollout.fallback.is_some() {
+    if fallback.is_some() {
         match roll_back(store, &request, RollbackMode::Plain, now) {
-            Ok(_) => returned_to = rollout.fallback,
+            Ok(_) => returned_to = fallback,
             Err(refusal) => reason = format!("{reason}; it can't be rolled back: {refusal}"),
         }
     }

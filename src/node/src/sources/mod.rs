@@ -12,6 +12,7 @@ mod revisions;
 mod same_images;
 mod rollbacks;
 mod turns;
+mod version_evidence;
 mod version_results;
 mod webhooks;
 
@@ -28,6 +29,7 @@ pub use requests::{followers, variables_of};
 pub(crate) use revisions::pause_for_removal;
 pub use rollbacks::Rollback;
 pub use same_images::ImageComparison;
+pub use version_evidence::CrashingVersion;
 pub use version_results::VersionResult;
 pub use webhooks::webhook_path;
 

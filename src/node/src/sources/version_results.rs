@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use fizz_cluster::state::{RevisionKey, RolloutFailure, Stage};
-use fizz_model::ProjectName;
+use fizz_cluster::state::{CrashLoop, RevisionKey, RolloutFailure, Stage};
+use fizz_model::{ProjectName, ServiceName, WallTime};
 
 use super::AutomaticRollout;
-use crate::{BaseView, deployments::failed_versions::failed_template};
+use crate::{
+    BaseView,
+    deployments::{failed_versions::failed_template, watches::WATCH_TIME},
+};
 
 /// What has become of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +18,8 @@ pub enum VersionResult {
     RollingOut,
     /// It is the current version, and its rollout is complete.
     Deployed,
+    /// It has rolled out, but a service of it kept crashing while it was watched, for this reason.
+    Crashing(String),
     /// Its rollout has failed, for this reason.
     Failed(String),
     /// Its rollout was aborted, or the next version is a rollback.
@@ -39,8 +44,11 @@ impl BaseView {
         for (key, _) in &revisions {
             let next = revisions.iter().find(|(other, _)| other.version == key.version + 1);
             let is_current = current == Some(*key);
-            results.push(match ended.get(&key.version) {
-                Some(result) => result.clone(),
+            let crashing = self
+                .first_crash_loop(key)
+                .map(|(service, it)| VersionResult::Crashing(format!("{service}: {}", it.reason)));
+            results.push(match ended.get(&key.version).cloned().or(crashing) {
+                Some(result) => result,
                 None if is_current && is_rolling_out => VersionResult::RollingOut,
                 None if is_current => VersionResult::Deployed,
                 None if next.is_some_and(|(_, it)| it.returns_to.is_some()) => {
@@ -52,8 +60,37 @@ impl BaseView {
         results
     }
 
+    /// When the watch of a project's current version ends, if all its services have rolled out and none has kept crashing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watched_until(&self, project: &ProjectName) -> Option<WallTime> {
+        let watch = self.state.watches().get(self.current_revision(project)?)?;
+        (watch.is_complete && watch.crash_loops.is_empty())
+            .then(|| watch.rollout_ended + WATCH_TIME)
+    }
+
+    /// The name of a version: `3`, or `3.1a2b` if several have that number.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn version_name(&self, key: &RevisionKey) -> String {
+        let mut revisions = self.state.revisions_of(&key.project);
+        if revisions.any(|(other, _)| other.version == key.version && other != key) {
+            format!("{}.{}", key.version, key.short())
+        } else {
+            key.version.to_string()
+        }
+    }
+
+    /// The first crash loop that a version is marked with, and its service.
+    pub(super) fn first_crash_loop(&self, key: &RevisionKey) -> Option<(&ServiceName, &CrashLoop)> {
+        self.state.watches().get(key)?.crash_loops.iter().min_by_key(|(_, it)| it.at)
+    }
+
     /// After a partition, the current version need not be the highest, or the only one with its number.
-    fn current_revision<'a>(&'a self, project: &'a ProjectName) -> Option<&'a RevisionKey> {
+    pub(super) fn current_revision<'a>(
+        &'a self,
+        project: &'a ProjectName,
+    ) -> Option<&'a RevisionKey> {
         let deployment = self.state.deployments().get(project)?;
         let revisions = self.state.revisions_of(project);
         let candidates = revisions.filter(|(key, _)| key.version <= deployment.version);

@@ -43,6 +43,7 @@ mod plans;
 mod updates;
 mod versions;
 mod volumes;
+mod watches;
 mod dependencies;
 mod health_checks;
 mod harness;

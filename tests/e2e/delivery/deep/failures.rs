@@ -90,9 +90,9 @@ fn a_failed_rollout_returns_all_services_and_its_commit_is_skipped() {
     shop.wait_for_word("worker", "one");
     shop.wait_for_word("web", "one");
     shop.lab.wait_for_problem(&format!("unhealthy could not be updated to commit {}", &bad[..7]));
-    shop.lab.wait_for_problem("`fizz -p unhealthy logs --since 24h`");
+    shop.lab.wait_for_problem("`fizz history unhealthy --logs 2`");
     shop.lab.nodes.wait_until("the hint leads to the log of the failed version", || {
-        shop.try_run(&["logs", "--since", "24h"]).is_ok_and(|log| log.contains("I am bad"))
+        shop.try_run(&["history", "--logs", "2"]).is_ok_and(|log| log.contains("I am bad"))
     });
 
     let versions = shop.history().len();

@@ -3,6 +3,7 @@
 mod builds;
 mod commits;
 mod confinement;
+mod evidence;
 mod failures;
 mod file_sets;
 mod files;

@@ -8,6 +8,7 @@ mod observed;
 mod primary;
 mod redundancy;
 mod replicas;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,6 +107,7 @@ pub(super) fn assess(
         let mut verdict = service.assess_primary(service.verdict(), assessment);
         if service.should_run() {
             assessment.problems(service.failed_rollout());
+            assessment.problems(service.crashing_version());
             assessment.own_problems(view.me, service.failed_monitors(evidence));
             assessment.own_problems(view.me, service.image_mismatch(evidence));
         }
@@ -248,7 +250,7 @@ impl Service<'_> {
     fn failed_rollout(&self) -> Option<Condition> {
         let (version, reason) = self.record.rollout.last_failure.as_ref()?;
         // A rollback has repaired the service. It matters while the failed version is the last one that a user deployed.
-        let (_, newest) = self.view.state.revisions_of(&self.key.project).last()?;
+        let (newest_key, newest) = self.view.state.revisions_of(&self.key.project).last()?;
         let is_wanted =
             newest.services.get(&self.key.service).is_some_and(|it| it.hash == *version);
         let title = match self.record.rollout.stage {
@@ -263,7 +265,12 @@ impl Service<'_> {
             // A user has resumed it.
             Stage::Progressing | Stage::Canary => return None,
         };
-        let hint = format!("see `{}`, then deploy a fix with `fizz up`", self.command("explain"));
+        let hint = format!(
+            "see `fizz history {} --logs {}` and `{}`, then deploy a fix with `fizz up`",
+            self.key.project,
+            self.view.version_name(newest_key),
+            self.command("explain")
+        );
         Some(self.problem(AlertKind::RolloutFailed, "rollout", title).because(&**reason, hint))
     }
 }

@@ -41,7 +41,7 @@ fn is_back_after_reboot(container: &ContainerRecord) -> bool {
 }
 
 impl Service<'_> {
-    fn is_failing(&self, container: &ContainerRecord) -> bool {
+    pub(super) fn is_failing(&self, container: &ContainerRecord) -> bool {
         if is_back_after_reboot(container) {
             return false;
         }

@@ -6,6 +6,7 @@ mod events;
 mod exits;
 pub(super) mod logs;
 mod query;
+pub(super) mod runs;
 mod usage;
 
 use axum::{Extension, Json, body::Body, extract::State};
@@ -36,6 +37,14 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Lists the last containers that failed or were removed, with the reasons")
             .query::<HistoryQuery>()
             .list_response::<wire::ContainerExit>("Up to 100 exits, newest first"),
+        Route::get(runs::PATH, read(Filtered), runs::list)
+            .summary(
+                "Lists the output of migrations and failed replicas, for the versions of a period",
+            )
+            .query::<HistoryQuery>()
+            .list_response::<wire::RunOutput>(
+                "The runs of the last versions, sorted by their ends",
+            ),
         Route::get(logs::PATH, read(Filtered), logs::get)
             .summary("Streams the logs of the containers that were removed from this node")
             .query::<logs::SavedLogsQuery>()

@@ -34,6 +34,7 @@ mod turn;
 mod undo;
 mod upgrade;
 mod volume;
+mod watch;
 
 pub use address::IpAllocation;
 pub use binding::{BindingKey, BindingRecord};
@@ -83,6 +84,7 @@ pub use turn::{Disruption, MemberId, Ticket, TurnKey, TurnRecord};
 pub use undo::{RevertRecord, RevertStage, SnapshotKey, SnapshotRecord, SnapshotStage};
 pub use upgrade::{NodeUpgrade, UpgradeRecord, UpgradeStage};
 pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};
+pub use watch::{CrashLoop, WATCHES, WatchRecord};
 
 pub(super) use {
     address::AllocatedEncoding,
@@ -114,6 +116,7 @@ pub(super) use {
     undo::{RevertEncoding, SnapshotEncoding},
     upgrade::UpgradeEncoding,
     volume::VolumeEncoding,
+    watch::WatchEncoding,
 };
 
 use super::encoding_version::EncodingVersion;
@@ -148,6 +151,12 @@ pub(super) use record_kinds;
 macro_rules! newer_kinds {
     ($derive:path, $($first:tt)*) => {
         $derive! { $($first)*
+            /// Sets what the nodes have observed of a version, or forgets it.
+            Watch(key: RevisionKey) => WatchRecord {
+                collection: pub watches as LwwMap, encoding: WatchEncoding,
+                tag: 40, since: EncodingVersion(16), in_backups: false,
+                changed: None,
+            }
             // Add a new row here.
         }
     };

@@ -244,7 +244,7 @@ fn sample_writes() -> Vec<Write> {
     .chain(super::backup_samples::changes())
     .chain(notices_of_services())
     .chain(super::source_samples::releases())
-    .chain([super::source_samples::with_rights()])
+    .chain([super::source_samples::with_rights(), super::source_samples::watch()])
     .map(write)
     .collect()
 }
@@ -555,6 +555,7 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "0f032b0170820203e807010109040101056740683a720302762a010163010164022f66010002010103",
         "0f072e056740683a72820203e8070101090401010302762a0000",
         "0f032b0170820203e807010109040101056740683a720202762a010163010164022f66060002010103",
+        "10053501700406820203e8070101090401070101017308026e6f",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

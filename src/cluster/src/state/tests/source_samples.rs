@@ -8,8 +8,9 @@ use fizz_model::{
 };
 
 use crate::state::{
-    Change, FailedRolloutRecord, Failures, ImageCheckRecord, KnownImage, PollRecord,
-    RepositoryRecord, SecretPath, SourceRecord, SourceSecret, SourceStage, SourceStatusRecord,
+    Change, CrashLoop, FailedRolloutRecord, Failures, ImageCheckRecord, KnownImage, PollRecord,
+    RepositoryRecord, RevisionKey, SecretPath, SourceRecord, SourceSecret, SourceStage,
+    SourceStatusRecord, WatchRecord,
 };
 
 /// The records of a source that skips prereleases.
@@ -87,4 +88,12 @@ pub(super) fn changes() -> [Change; 9] {
         secret(SourceSecret::File(project.clone())),
         secret(SourceSecret::Variable(project, "V".into())),
     ]
+}
+
+pub(super) fn watch() -> Change {
+    let key = RevisionKey { project: "p".parse().unwrap(), version: 4, content: ContentHash(6) };
+    let crash_loop = CrashLoop { at: WallTime(8), reason: "no".to_owned() };
+    let crash_loops = [("s".parse().unwrap(), crash_loop)].into();
+    let record = WatchRecord { rollout_ended: WallTime(7), is_complete: true, crash_loops };
+    Change::Watch(key, Some(Arc::new(record)))
 }

@@ -18,10 +18,10 @@ const BYTES_MIN: usize = 12;
 const CREDENTIAL_BYTES_MIN: usize = 4;
 
 /// The values, longest first, each with the key of its secret.
-pub(super) struct SealedValues(Vec<(String, String)>);
+pub(crate) struct SealedValues(Vec<(String, String)>);
 
 impl SealedValues {
-    pub(super) fn new(
+    pub(crate) fn new(
         variables: &BTreeMap<String, String>,
         decrypted: Vec<(String, String)>,
     ) -> Self {
@@ -48,12 +48,12 @@ impl SealedValues {
         Self(values)
     }
 
-    pub(super) fn values(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(value, _)| value.as_str())
     }
 
     /// Replaces the values in a canonical model, and adds those that it had to the project's secrets.
-    pub(super) fn move_to_secrets(
+    pub(crate) fn move_to_secrets(
         &self,
         model: &mut Value,
         secrets: &mut BTreeMap<String, String>,
@@ -89,7 +89,7 @@ impl SealedValues {
     }
 
     /// A warning for each key of a service that still has a credential after [`Self::move_to_secrets`].
-    pub(super) fn warnings(&self, model: &Value) -> Vec<String> {
+    pub(crate) fn warnings(&self, model: &Value) -> Vec<String> {
         let credentials: Vec<_> = self.0.iter().filter(|(_, key)| names_credential(key)).collect();
         let mut warnings = vec![];
         for (name, service) in model["services"].as_object().into_iter().flatten() {
