@@ -28,6 +28,7 @@ import { Routes } from "./views/routes";
 import { ServiceView } from "./views/service";
 import { TerminalView } from "./views/terminal";
 import { Timeline } from "./views/timeline";
+import { VersionView } from "./views/version";
 
 /** The first segment of each view's path, its title, its icon and its component. */
 const VIEWS: [string, string, IconName, () => JSX.Element][] = [
@@ -49,8 +50,10 @@ function segments(): string[] {
 
 function View(): JSX.Element {
   const [error] = useErrorBoundary() as [unknown, unknown];
-  const [first = "", second, third] = segments();
+  const [first = "", second, third, fourth] = segments();
   if (error) return <Failure error={new ApiError(0, "this view could not be shown", "reload the page")} />;
+  if (first === "projects" && second && third === "versions" && fourth)
+    return <VersionView project={second} name={fourth} />;
   if (first === "projects" && second)
     return third ? <ServiceView project={second} name={third} /> : <Project name={second} />;
   if (first === "containers" && second && third === "terminal") return <TerminalView id={second} />;

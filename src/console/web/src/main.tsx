@@ -7,5 +7,6 @@ import "./styles/layout.css";
 import "./styles/components.css";
 import "./styles/forms.css";
 import "./styles/views.css";
+import "./styles/versions.css";
 
 render(<App />, document.body);

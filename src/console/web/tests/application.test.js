@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, describe, it } from "node:test";
-import { choose, confirm, launch, newPage, screenshot, violations, visit } from "./browser.js";
+import { choose, confirm, launch, newPage, screenshot, stage, violations, visit } from "./browser.js";
 import { fetchFromLab, startForge } from "./forge.js";
 import { HOST, addAuthority, fizz, lab, machines, run, waitUntil } from "./lab.js";
 
@@ -45,7 +45,7 @@ describe("a team without root", () => {
   let browser, page, forge;
 
   const version = (pattern) => page.getByRole("row", { name: pattern }).waitFor();
-  const output = (name) => page.getByRole("group", { name: `Output of ${name}` });
+  const output = (name) => page.getByRole("group", { name });
   const greets = (text) => waitUntil(`the site shows "${text}"`, async () => (await siteShows()) === text);
 
   async function logIn(...options) {
@@ -92,19 +92,20 @@ describe("a team without root", () => {
     await page.getByLabel("Repository URL").fill(forge.url);
     await page.getByLabel("Variables").fill("GREETING=Hello # in English");
     assert.ok(await page.getByLabel("Trust it").isDisabled());
-    let dialog = await choose(page, "Show the plan");
-    assert.match(await dialog.getByRole("alert").textContent(), /web\.build.*web\.volumes/s);
+    const dialog = await choose(page, "Show the plan");
+    await dialog.getByText("needs the right to build images and keep data in the project's directory.").waitFor();
+    assert.deepEqual(await violations(page), []);
     await screenshot(page, "plan-without-rights");
+    await dialog.getByRole("button", { name: "Allow and plan again" }).click();
+    await dialog.getByText("Fizz builds web").waitFor();
+    assert.match(await dialog.textContent(), /--allow build,data/);
     await page.keyboard.press("Escape");
 
-    await page.getByLabel("Allow it to build").check();
-    await page.getByLabel("Allow it to keep data").check();
+    assert.ok(await page.getByLabel("Allow it to keep data").isChecked());
     assert.deepEqual(await violations(page), []);
     await screenshot(page, "new-repository");
-    dialog = await choose(page, "Show the plan");
-    assert.match(await dialog.textContent(), /Fizz builds web.*--allow build,data/s);
-    await confirm(dialog);
-    await version(/^1 current.*Greet the guests.*Deployed/);
+    await confirm(await choose(page, "Show the plan"));
+    await version(/^Version 1 serving.*Greet the guests.*Deployed/);
     await greets("Hello");
     assert.equal(await siteShows("?Ada"), "Hello Ada");
   });
@@ -112,9 +113,12 @@ describe("a team without root", () => {
   it("still sees the build after a commit that changes nothing", async () => {
     await push("Add a README", { "README.md": "A guestbook." });
     await page.getByRole("link", { name: "Source", exact: true }).click();
-    await output("the last attempt").getByText("Nothing has changed").waitFor();
-    await output("version 1").getByText("compiled 42 files").waitFor();
+    await output("Output of the last attempt").getByText("Nothing has changed").waitFor();
     await screenshot(page, "source");
+    await page.getByRole("link", { name: "Summary" }).click();
+    await page.getByRole("article", { name: "Site" }).getByRole("link", { name: "Version 1" }).click();
+    await output("Output: Build").getByText("compiled 42 files").waitFor();
+    await page.goBack();
     for (const { host } of machines) {
       assert.match(
         await run("fizz", "--host", host, "git", "logs", "guestbook", "--version", "1"),
@@ -128,27 +132,52 @@ describe("a team without root", () => {
     await page.getByLabel("Value of GREETING").fill("Welcome");
     await confirm(await choose(page, "Show the plan"));
     await page.getByRole("link", { name: "Summary" }).click();
-    await version(/^2 current.*Add a README.*Changed variables: GREETING Deployed/);
+    await version(/^Version 2 serving.*Add a README.*Changed variables: GREETING Deployed/);
     await greets("Welcome Ada");
     assert.equal(await siteShows("?Grace"), "Welcome Ada Grace");
   });
 
   it("rolls back, and keeps the data", async () => {
-    await confirm(await choose(page, "Roll back guestbook to version 1"));
-    await version(/^3 current.*Rollback to 1.*Deployed/);
-    await version(/^2 .*Rolled back/);
+    const dialog = await choose(page, "Roll back guestbook to version 1");
+    assert.match(
+      await dialog.textContent(),
+      /From\w{7} Add a README.*To\w{7} Greet the guests.*Changed variables: GREETING/,
+    );
+    assert.doesNotMatch(await dialog.textContent(), /sha256/);
+    await confirm(dialog);
+    await version(/^Version 3 serving.*Rollback to 1.*Deployed/);
+    await version(/^Version 2 .*Rolled back/);
     await greets("Hello Ada Grace");
   });
 
   it("sees why a version has failed, and the output of its build", async () => {
     await push("Make the image smaller", { Dockerfile: `${DOCKERFILE}RUN rm -r /app/cgi-bin\n` });
-    await version(/^5 current.*Rollback to 3.*Deployed/);
-    await version(/^4 .*Make the image smaller.*health.*Failed/);
-    await page.getByRole("button", { name: "Output of version 4" }).click();
-    await output("version 4").getByText("RUN rm -r").first().waitFor();
+    await version(/^Version 5 serving.*Rollback to 3.*Deployed/);
+    await version(/^Version 4 .*Make the image smaller.*health.*Failed/);
     assert.deepEqual(await violations(page), []);
     await screenshot(page, "versions");
+    await page.getByRole("table").getByRole("link", { name: "Version 4" }).click();
+    await stage(page, "Replacing: failed");
+    await page.locator("summary", { hasText: "Build" }).click();
+    await output("Output: Build").getByText("RUN rm -r").first().waitFor();
+    assert.deepEqual(await violations(page), []);
+    await screenshot(page, "version");
     await greets("Hello Ada Grace");
+  });
+
+  it("gives a source the right that a commit needs, from its problem", async () => {
+    await fizz("git", "add", forge.url, "-p", "guestbook", "--allow", "data", "--detach");
+    await push("Keep the program", { Dockerfile: `${DOCKERFILE}RUN echo kept\n` });
+    await visit(page, "/projects/guestbook/versions/latest");
+    await stage(page, "Preparing: failed");
+    await page
+      .getByRole("list", { name: "Problems" })
+      .getByText("The source needs the right to build images.")
+      .waitFor();
+    await screenshot(page, "refused-commit");
+    await confirm(await choose(page, "Allow it to build images"));
+    await page.getByRole("article", { name: "Site" }).getByText("Keep the program").waitFor();
+    await version(/^Version 6 serving.*Deployed/);
   });
 
   it("is offered only what its login may do", async () => {

@@ -61,6 +61,11 @@ export async function confirm(dialog) {
   assert.deepEqual(await dialog.getByRole("alert").allTextContents(), []);
 }
 
+/** Waits until the stages of a version have one such as "Migrating: failed". */
+export function stage(page, text) {
+  return page.getByRole("list", { name: "Stages" }).getByRole("listitem").filter({ hasText: text }).waitFor();
+}
+
 /** Saves pictures of the page for a desktop and for a phone, if `FIZZ_SCREENSHOTS` names a directory. */
 export async function screenshot(page, name) {
   const directory = process.env.FIZZ_SCREENSHOTS;

@@ -14,10 +14,11 @@ import {
   newPage,
   openConsole,
   screenshot,
+  stage,
   violations,
   visit,
 } from "./browser.js";
-import { HOST, IMAGE, MARKUP, createToken, file, fizz, json, lab, machines, prepare } from "./lab.js";
+import { HOST, IMAGE, MARKUP, createToken, file, fizz, json, lab, ledger, machines, prepare } from "./lab.js";
 import { run, service, shop, startConsole, up, waitUntil } from "./lab.js";
 
 const VIEWS = [
@@ -25,6 +26,8 @@ const VIEWS = [
     " ",
   ),
   "/data/copies?name=shop_data",
+  "/projects/shop/versions/1",
+  "/projects/shop/versions/latest",
 ];
 
 /** `tests/run.sh --all` sets it. */
@@ -34,6 +37,7 @@ const DOTENV = "GREETING=hello # change me\nURL=https://${GREETING}.example.test
 const KEY = "-----BEGIN KEY-----\nAAAA\n-----END KEY-----\n";
 
 const variablesOf = (project) => json("-p", project, "env", "ls", "--show");
+const version = (page, pattern) => page.getByRole("row", { name: pattern }).waitFor();
 const shows = (page, text) => page.getByText(text).first().waitFor();
 const replicas = () => json("-p", "shop", "ps", "web");
 const volumes = async (project) =>
@@ -178,14 +182,28 @@ describe("the console", () => {
     await shows(page, "3 lines");
   });
 
+  it("begins a project's page with its site and its versions, and ends it with Stop and Remove", async () => {
+    await visit(page, "/projects/shop");
+    const site = page.getByRole("article", { name: "Site" });
+    const address = site.getByRole("link", { name: "shop.example.test" });
+    assert.equal(await address.getAttribute("href"), "https://shop.example.test/");
+    await page.getByRole("button", { name: "Remove shop" }).waitFor();
+    const headings = await page.locator("main h2").allTextContents();
+    assert.deepEqual([headings[0], headings.at(-1)], ["Versions", "Stop or remove"]);
+    await site.getByRole("link", { name: "Version 2" }).click();
+    await stage(page, "Watching: in progress");
+    await visit(page, "/projects/shop/versions/99");
+    await shows(page, "This version is not stored");
+  });
+
   it("shows the plan of a rollback, and refuses it after another change", async () => {
     await visit(page, "/projects/shop");
     const dialog = await choose(page, "Roll back shop to version 1");
-    assert.match(await dialog.textContent(), /environment\.RELEASE.*"two".*"one"/);
+    assert.match(await dialog.textContent(), /web is replaced.*Changed variables: RELEASE/);
     const changed = shop("two");
     changed.services.db.restart = "always";
     await up("shop", changed, "-d");
-    await page.locator("td", { hasText: "3 current" }).waitFor();
+    await page.locator("td", { hasText: "Version 3" }).waitFor();
     await dialog.locator("button.primary").click();
     await dialog.getByRole("alert").waitFor();
     assert.equal((await json("history", "shop"))[0].version, 3);
@@ -242,7 +260,7 @@ describe("the console", () => {
     assert.deepEqual(await variablesOf("notes"), await variablesOf("imported"));
 
     await page.getByRole("link", { name: "Variables" }).click();
-    await page.getByLabel("Value of GREETING").fill("welcome\n");
+    await page.getByLabel("Value of GREETING").fill("welcome, dear guest\n");
     await page.getByLabel("Value of HASH").fill(KEY);
     await page.getByLabel("New variable").fill("KEY");
     await page.getByLabel("Its value").fill(KEY);
@@ -250,14 +268,15 @@ describe("the console", () => {
     await page.getByRole("button", { name: "Add" }).click();
     assert.deepEqual(await violations(page), []);
     dialog = await choose(page, "Show the plan");
-    assert.match(await dialog.textContent(), /app is replaced.*environment\.GREETING/);
+    assert.match(await dialog.textContent(), /app is replaced.*Changed variables: GREETING/);
+    assert.doesNotMatch(await dialog.textContent(), /\{\{|env\.|placeholders/);
     await confirm(dialog);
     await waitUntil("the new value is used", async () => (await fizz("-p", "notes", "logs")).includes("welcome"));
     const values = (await variablesOf("notes")).map((it) => it.value);
-    assert.deepEqual(values, ["welcome", KEY, KEY, "https://hello.example.test"]);
+    assert.deepEqual(values, ["welcome, dear guest", KEY, KEY, "https://hello.example.test"]);
     await page.getByRole("link", { name: "Summary" }).click();
-    await page.getByRole("row", { name: /^2 current.*GREETING, HASH, KEY/ }).waitFor();
-    await page.getByRole("button", { name: "Output of version 1" }).click();
+    await version(page, /^Version 2 serving.*GREETING, HASH, KEY/);
+    await page.getByRole("link", { name: "Version 1" }).click();
     await shows(page, "Service app: create");
   });
 
@@ -266,7 +285,7 @@ describe("the console", () => {
     const line = page.locator(".line", { hasText: "199 200" }).last();
     assert.ok((await line.boundingBox()).height > 40);
     const [download] = await Promise.all([page.waitForEvent("download"), page.getByText("Download").click()]);
-    assert.match(readFileSync(await download.path(), "utf8"), /Z notes-app-1 welcome\n/);
+    assert.match(readFileSync(await download.path(), "utf8"), /Z notes-app-1 welcome, dear guest\n/);
   });
 
   it("edits a file beside a pasted Compose file", async () => {
@@ -276,8 +295,77 @@ describe("the console", () => {
     assert.deepEqual(await violations(page), []);
     await screenshot(page, "pasted-files");
     await confirm(await choose(page, "Show the plan"));
-    await page.getByRole("row", { name: /^3 current.*Deployed/ }).waitFor();
+    await version(page, /^Version 3 serving.*Deployed/);
     assert.equal(await fizz("-p", "notes", "exec", "-T", "app", "cat", "/motd"), "closed");
+  });
+
+  it("offers the rights that a source lacks, and plans again", async () => {
+    const built = { build: { dockerfile_inline: "FROM scratch" } };
+    await visit(page, "/new");
+    await page.getByRole("radio", { name: "Compose file" }).check();
+    await page.getByLabel("Contents of the file").fill(JSON.stringify({ services: { web: built, worker: built } }));
+    await page.getByLabel("Project name").fill("built");
+    const dialog = await choose(page, "Show the plan");
+    assert.equal(await dialog.locator(".plan span").textContent(), "The source needs the right to build images.");
+    assert.deepEqual(await violations(page), []);
+    await dialog.getByRole("button", { name: "Allow and plan again" }).click();
+    await shows(dialog, "Fizz builds web, worker");
+    await page.keyboard.press("Escape");
+    assert.ok(await page.getByLabel("Allow it to build").isChecked());
+  });
+
+  it("shows what a queued version waits for, and warns before it ends the wait", async () => {
+    await up("ledger", ledger("one", "echo created the table"), "--wait");
+    // The command waits for its migration, and fails with it.
+    const update = (...version) => up("ledger", ledger(...version), "-d").catch(() => undefined);
+    const updates = [update("two", "echo copying rows; sleep 3600")];
+    await visit(page, "/projects/ledger/versions/2");
+    await stage(page, "Migrating: in progress");
+    await page
+      .getByRole("group", { name: /^Output: Migration/ })
+      .getByText("copying rows")
+      .waitFor();
+    updates.push(update("three", "echo no such column; exit 3"));
+    await visit(page, "/projects/ledger");
+    await stage(page, "Queued: in progress");
+    assert.deepEqual(
+      await page
+        .getByRole("article", { name: "Site" })
+        .getByText(/^Version/)
+        .allTextContents(),
+      ["Version 1"],
+    );
+    await screenshot(page, "queued");
+    const dialog = await choose(page, "Interrupt the migration");
+    assert.match(await dialog.textContent(), /can leave the database half changed/);
+    await confirm(dialog);
+    await Promise.all(updates);
+  });
+
+  it("shows the last lines of a failed version with its problem, and rolls back without migrations", async () => {
+    const problems = page.getByRole("list", { name: "Problems" });
+    await problems.getByRole("figure").getByText("no such column").first().waitFor();
+    assert.equal(await problems.locator(".command").count(), 0);
+    assert.deepEqual(await violations(page), []);
+    await screenshot(page, "problem");
+    await problems.getByRole("link", { name: "Version 3" }).first().click();
+    await stage(page, "Migrating: failed");
+    await page.locator("section", { hasText: "What has failed" }).getByText("no such column").waitFor();
+    assert.deepEqual(await violations(page), []);
+    await screenshot(page, "failed-version");
+
+    await page.goBack();
+    await problems.getByRole("button", { name: "Roll back ledger to version 1" }).first().click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Skip the migrations").check();
+    await shows(dialog, "fizz rollback ledger 1 --skip-migrations");
+    const [sent] = await Promise.all([
+      page.waitForRequest((it) => it.url().endsWith("/rollback") && !it.postDataJSON().dry_run),
+      confirm(dialog),
+    ]);
+    assert.equal(sent.postDataJSON().skip_migrations, true);
+    await version(page, /^Version 4 serving.*Rollback to 1.*Deployed/);
+    await fizz("-p", "ledger", "down");
   });
 
   if (isDeep) {
@@ -298,7 +386,7 @@ describe("the console", () => {
       await confirm(await choose(page, "Start notes"));
       await page.getByRole("row", { name: /^app Ready/ }).waitFor();
       await confirm(await choose(page, "Remove notes"));
-      await shows(page, "No service is deployed");
+      await shows(page, "No version is deployed");
       await page.getByRole("link", { name: "Source", exact: true }).click();
       await confirm(await choose(page, "Disconnect the source of notes"));
       await shows(page, "This project is not deployed");
@@ -414,7 +502,9 @@ describe("the console", () => {
           ]
         : []),
     ];
-    for (const path of isDeep ? VIEWS : ["/", "/projects/shop/web", "/logs"]) {
+    for (const path of isDeep
+      ? VIEWS
+      : ["/", "/projects/shop", "/projects/shop/versions/latest", "/projects/shop/web", "/logs"]) {
       await visit(page, path);
       for (const [viewport, colorScheme] of forms) {
         await page.setViewportSize(viewport);
@@ -442,7 +532,14 @@ describe("the console", () => {
     await guest.getByLabel("Or use an access token").fill(await createToken("viewer", "--role", "read"));
     await guest.getByRole("button", { name: "Sign in" }).click();
     await shows(guest, "viewer · read");
-    for (const path of ["/projects/shop/web", "/containers", "/nodes", "/data"]) {
+    for (const path of [
+      "/projects/shop",
+      "/projects/shop/versions/1",
+      "/projects/shop/web",
+      "/containers",
+      "/nodes",
+      "/data",
+    ]) {
       await visit(guest, path);
       await shows(guest, "viewer · read");
       assert.equal(await guest.locator("main button:not(.plain), main a[href$=terminal]").count(), 0, path);

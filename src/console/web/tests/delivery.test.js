@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { after, before, describe, it } from "node:test";
-import { choose, confirm, launch, newPage, violations } from "./browser.js";
+import { choose, confirm, launch, newPage, stage, violations } from "./browser.js";
 import { fetchFromLab, startForge } from "./forge.js";
 import { HOST, createToken, fizz, lab, prepare, waitUntil } from "./lab.js";
 
@@ -63,8 +63,10 @@ describe("a team without a terminal", () => {
   const steps = [];
 
   const button = (name) => page.getByRole("button", { name, exact: true });
-  const source = () => page.getByRole("article", { name: "Source" });
-  const runs = (commit) => source().filter({ hasText: "Up to date" }).locator("dd", { hasText: commit }).waitFor();
+  const site = () => page.getByRole("article", { name: "Site" });
+  const source = () => page.getByRole("group", { name: "Source" });
+  const runs = (commit) =>
+    site().filter({ hasText: "Up to date" }).locator("dd", { hasText: commit }).first().waitFor();
 
   /** Clicks into a field, as a user would, and fills it. */
   async function enter(label, text) {
@@ -126,7 +128,7 @@ describe("a team without a terminal", () => {
     assert.match(await dialog.textContent(), /Take orders.*db is created.*web is created/);
     await confirm(dialog);
     await runs("Take orders");
-    assert.equal(await page.getByRole("link", { name: SHOP }).getAttribute("href"), `https://${SHOP}/`);
+    assert.equal(await site().getByRole("link", { name: SHOP }).getAttribute("href"), `https://${SHOP}/`);
     await waitUntil("the shop answers", async () => (await shopShows()) === "Orders:");
     assert.equal(await shopShows("?tea"), "Orders: tea");
   });
@@ -160,6 +162,7 @@ describe("a team without a terminal", () => {
     });
     await source().getByText("Rolled back", { exact: true }).waitFor();
     await page.getByRole("row", { name: /^migrate Completed/ }).waitFor();
+    await page.getByRole("list", { name: "Problems" }).getByRole("figure").getByText('"txet" does not exist').waitFor();
     await waitUntil("the data is damaged", async () => /^Your orders: .*"item" does not exist/.test(await shopShows()));
   });
 
@@ -174,6 +177,7 @@ describe("a team without a terminal", () => {
   it("approves a commit that leaves data behind", async () => {
     const files = { "compose.yaml": COMPOSE_FILE.replaceAll("data:", "fresh:"), "schema.sql": SCHEMA };
     await forge.push("Start with an empty database", files);
+    await stage(page, "Preparing: waiting");
     const dialog = await choose(page, "Approve the changes to the data of shop");
     assert.match(await dialog.textContent(), /shop_data/);
     assert.deepEqual(await violations(page), []);

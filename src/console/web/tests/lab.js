@@ -66,6 +66,17 @@ export function shop(release) {
   };
 }
 
+/** A project with a migration. */
+export function ledger(release, migration) {
+  const web = {
+    environment: { RELEASE: release },
+    deploy: { update_config: { monitor: "100ms" } },
+    "x-fizz": { pre_deploy: { service: "migrate" } },
+  };
+  const job = { command: ["sh", "-c", migration], "x-fizz": { job: { retries: 0 } } };
+  return { services: { web: service(web), migrate: service(job) } };
+}
+
 export async function prepare() {
   await lab("exec", "c", "--", join(process.env.FIZZ_EXAMPLES, "images/build.sh"));
   await fizz("image", "push", IMAGE);

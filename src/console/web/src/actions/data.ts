@@ -21,7 +21,7 @@ export function move({ name, node }: Data, targets: string[]): Action {
   };
 }
 
-export function backUp({ name, node_name: node }: Data): Action {
+export function backUp({ name, node_name: node }: { name: string; node_name?: string }): Action {
   const result = ({ mark, removed = [], warnings }: VolumeBackedUp): string => {
     const removals = removed.map(({ id }) => `Removed the expired snapshot ${id.slice(0, 8)}.`);
     return [mark ? `${name} was not backed up:` : `Backed up ${name}.`, ...removals, ...warnings].join(" ");
@@ -29,7 +29,7 @@ export function backUp({ name, node_name: node }: Data): Action {
   return {
     verb: "Back up",
     subject: name,
-    command: () => ["volume", "backup", name, "--node", node],
+    command: () => ["volume", "backup", name, ...(node ? ["--node", node] : [])],
     prepare: () => prepareRequest({ path: "/v1/volume-backups", body: { volume: name, node }, result }),
   };
 }

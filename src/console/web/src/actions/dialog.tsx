@@ -1,15 +1,15 @@
 // The button of an action, the dialog with its plan, and the message with its result.
 
 import { signal } from "@preact/signals";
-import type { JSX } from "preact";
+import type { JSX, TargetedMouseEvent } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "../api/http";
 import { staleSince } from "../state/connection";
 import { watched } from "../state/resource";
 import { Select } from "../ui/page";
 import { Failure, Notice, Skeleton, Warning } from "../ui/states";
-import { Command } from "../ui/text";
-import { type Action, type Field, type Prepared, commandLine } from "./action";
+import { Command, Prose } from "../ui/text";
+import { type Action, type Field, type Prepared, commandLine, switchesIn } from "./action";
 
 const RESULT_SHOWN_MS = 6000;
 
@@ -25,11 +25,11 @@ export function ActionButton({ action, primary }: { action: Action; primary?: bo
     <button
       type="button"
       class={primary ? "primary" : undefined}
-      aria-label={`${action.verb}${action.title ? ":" : ""} ${action.subject}`}
+      aria-label={action.label ?? `${action.verb}${action.title ? ":" : ""} ${action.subject}`}
       disabled={staleSince.value !== null}
       onClick={() => openAction(action)}
     >
-      {action.verb}
+      {action.label ?? action.verb}
     </button>
   );
 }
@@ -37,18 +37,21 @@ export function ActionButton({ action, primary }: { action: Action; primary?: bo
 /** The plan for a value, and a function that asks for it again. */
 function usePlan(action: Action, value: string): [Prepared | undefined, () => void] {
   const [attempt, setAttempt] = useState(0);
-  const [planned, setPlanned] = useState<{ key: string; prepared: Prepared }>();
+  const [planned, setPlanned] = useState<{ action: Action; key: string; prepared: Prepared }>();
   const key = `${attempt} ${value}`;
   useEffect(() => {
     let isCurrent = true;
     void Promise.resolve(action.prepare(value))
       .catch((error: unknown) => ({ plan: null, failure: ApiError.from(error) }))
       .then((prepared) => {
-        if (isCurrent) setPlanned({ key, prepared });
+        if (isCurrent) setPlanned({ action, key, prepared });
       });
     return () => (isCurrent = false);
-  }, [key]);
-  return [planned?.key === key ? planned.prepared : undefined, () => setAttempt(attempt + 1)];
+  }, [action, key]);
+  return [
+    planned?.action === action && planned.key === key ? planned.prepared : undefined,
+    () => setAttempt(attempt + 1),
+  ];
 }
 
 interface FieldProps {
@@ -58,12 +61,19 @@ interface FieldProps {
 }
 
 function FieldInput({ field, value, onChange }: FieldProps): JSX.Element {
-  if (field.kind === "switch") {
+  if (field.kind === "switches") {
+    const on = switchesIn(value);
+    const toggle = (name: string): void =>
+      onChange((on.includes(name) ? on.filter((it) => it !== name) : [...on, name]).join(" "));
     return (
-      <label>
-        <input type="checkbox" checked={value !== ""} onChange={() => onChange(value ? "" : "on")} />
-        {field.label}
-      </label>
+      <>
+        {field.options.map(([name, label]) => (
+          <label key={name}>
+            <input type="checkbox" checked={on.includes(name)} onChange={() => toggle(name)} />
+            {label}
+          </label>
+        ))}
+      </>
     );
   }
   return (
@@ -75,6 +85,28 @@ function FieldInput({ field, value, onChange }: FieldProps): JSX.Element {
         <input type="number" min={0} required value={value} onInput={(event) => onChange(event.currentTarget.value)} />
       )}
     </label>
+  );
+}
+
+function Obstacle({ text, remedy }: NonNullable<Prepared["obstacle"]>): JSX.Element {
+  const choose = (event: TargetedMouseEvent<HTMLButtonElement>): void => {
+    // The button disappears with this plan.
+    event.currentTarget.closest("dialog")?.focus();
+    if (remedy) openAction(remedy.choose());
+  };
+  return (
+    <Notice tone="warning">
+      <div class="rollout">
+        <span>
+          <Prose text={text} />
+        </span>
+        {remedy && (
+          <button type="button" onClick={choose}>
+            {remedy.label}
+          </button>
+        )}
+      </div>
+    </Notice>
   );
 }
 
@@ -109,6 +141,7 @@ function Dialog({ action }: { action: Action }): JSX.Element {
         <h3>Plan</h3>
         <div class="plan" aria-live="polite">
           {prepared?.failure && <Failure error={prepared.failure} onRetry={planAgain} />}
+          {prepared?.obstacle && <Obstacle {...prepared.obstacle} />}
           {prepared ? prepared.plan : <Skeleton />}
         </div>
         <h3>Equivalent command</h3>

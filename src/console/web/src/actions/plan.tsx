@@ -1,10 +1,14 @@
 // The plan that a node makes for a change of a project.
 
 import type { JSX } from "preact";
-import type { DataChange, Plan } from "../api/types";
+import type { Commit, DataChange, Plan, ServicePlan } from "../api/types";
+import { servedBy, useVersions } from "../state/versions";
 import { count, sentence, visible } from "../ui/format";
+import { Fact } from "../ui/page";
+import { CommitLine } from "../ui/source";
 import { Notice, Warning } from "../ui/states";
 import { Prose } from "../ui/text";
+import { ServiceChanges } from "./plan-changes";
 
 const OUTCOMES: Record<string, string> = {
   create: "is created",
@@ -23,14 +27,27 @@ export function describe({ subject, message }: DataChange): string {
   return `${subject}: ${message}`;
 }
 
-function Value({ sign, value }: { sign: "−" | "+"; value: unknown }): JSX.Element | null {
-  if (value === undefined || value === null) return null;
-  const Tag = sign === "+" ? "ins" : "del";
+/** The commit that a plan deploys, below those that serve now if they are others. */
+export function PlannedCommit({ project, commit }: { project: string; commit: Commit }): JSX.Element {
+  const serving = useVersions(project)?.data.value?.filter((it) => servedBy(project, it).length) ?? [];
+  const others = new Map(serving.flatMap((it) => (it.commit ? [[it.commit.id, it.commit] as const] : [])));
+  others.delete(commit.id);
   return (
-    <Tag>
-      {sign} {visible(JSON.stringify(value))}
-    </Tag>
+    <dl class="planned-commit">
+      {[...others.values()].map((it) => (
+        <Fact name="From">
+          <CommitLine commit={it} />
+        </Fact>
+      ))}
+      <Fact name={others.size ? "To" : "Commit"}>
+        <CommitLine commit={commit} />
+      </Fact>
+    </dl>
   );
+}
+
+function replicasOf({ action, replicas_before: before, replicas_after: after }: ServicePlan): string {
+  return before === after || action === "create" ? count(after, "replica") : `${before} to ${count(after, "replica")}`;
 }
 
 export function PlanDetails({ plan }: { plan: Plan }): JSX.Element {
@@ -44,40 +61,13 @@ export function PlanDetails({ plan }: { plan: Plan }): JSX.Element {
   ];
   return (
     <>
-      {changed.map(({ service, action, changes, reasons, replicas_before: before, replicas_after: after }) => (
-        <div key={service}>
+      {changed.map((it) => (
+        <div key={it.service}>
           <p>
-            <strong>{service}</strong> {OUTCOMES[action] ?? action}{" "}
-            <span class="muted">
-              (
-              {before === after || action === "create"
-                ? count(after, "replica")
-                : `${before} to ${count(after, "replica")}`}
-              )
-            </span>
+            <strong>{it.service}</strong> {OUTCOMES[it.action] ?? it.action}{" "}
+            <span class="muted">({replicasOf(it)})</span>
           </p>
-          <dl class="changes">
-            {changes.map((change) => (
-              <>
-                <dt>{visible(change.path)}</dt>
-                <dd>
-                  <Value sign="−" value={change.before} />
-                  <Value sign="+" value={change.after} />
-                </dd>
-              </>
-            ))}
-            {reasons
-              ?.filter((reason) => reason.cause !== "definition")
-              .map((reason) => (
-                <>
-                  <dt>{visible([reason.cause, reason.name ?? reason.target].join(" "))}</dt>
-                  <dd>
-                    <Value sign="−" value={reason.before} />
-                    <Value sign="+" value={reason.after} />
-                  </dd>
-                </>
-              ))}
-          </dl>
+          <ServiceChanges service={it} />
         </div>
       ))}
       {!changed.length && <p>No service changes.</p>}

@@ -1,11 +1,12 @@
 // The actions on a whole project. Some can be limited to one of its services.
 
 import { post, url, withQuery } from "../api/http";
-import type { Plan, ProjectVersion } from "../api/types";
+import type { Commit, Plan, ProjectVersion } from "../api/types";
 import { hasSnapshots, servicesOf, sourceOf } from "../state/cluster";
 import { EditingRefused } from "../ui/source";
-import type { Action, Prepared } from "./action";
-import { PlanDetails } from "./plan";
+import { Warning } from "../ui/states";
+import { type Action, type Prepared, switchesIn } from "./action";
+import { PlanDetails, PlannedCommit } from "./plan";
 import { prepareRequest } from "./request";
 import { prepareAction } from "./services";
 
@@ -18,6 +19,23 @@ export function stop(project: string, service?: string): Action {
     isDisruptive: true,
     command: () => ["-p", project, "stop", ...body.services],
     prepare: () => prepareAction(project, body, `Stopping ${subject}.`),
+  };
+}
+
+/** Ends the wait of a queued version. */
+export function interruptMigrations(project: string, services: string[]): Action {
+  const names = services.join(", ");
+  const warning =
+    "A migration that is interrupted can leave the database half changed, and you may have to repair it by hand. " +
+    "Interrupt it only if it hangs. Otherwise, the queued version begins when the migration ends";
+  return {
+    verb: "Interrupt",
+    subject: `the migration ${names}`,
+    label: "Interrupt the migration",
+    isDisruptive: true,
+    command: () => ["-p", project, "kill", ...services],
+    prepare: () =>
+      prepareAction(project, { action: "kill", services }, `Interrupting ${names}.`, <Warning text={warning} />),
   };
 }
 
@@ -44,8 +62,8 @@ export function removeProject(project: string): Action {
     verb: "Remove",
     subject: project,
     isDisruptive: true,
-    field: { kind: "switch", label: "Also delete its volumes", initial: "" },
-    command: (volumes) => ["-p", project, "down", ...(volumes ? ["--volumes"] : [])],
+    field: { kind: "switches", initial: "", options: [["--volumes", "Also delete its volumes"]] },
+    command: (volumes) => ["-p", project, "down", ...switchesIn(volumes)],
     prepare: (volumes) => prepareRemoval(project, { volumes: volumes !== "" }),
   };
 }
@@ -64,7 +82,12 @@ export function removeService(project: string, service: string): Action {
   };
 }
 
-async function prepareRollback(project: string, target: object, result: string): Promise<Prepared> {
+async function prepareRollback(
+  project: string,
+  target: object,
+  result: string,
+  commit?: Commit | null,
+): Promise<Prepared> {
   const path = url`/v1/deployments/${project}/rollback`;
   const plan = await post<Plan>(path, { ...target, dry_run: true });
   // The node refuses if someone has changed the project since the plan.
@@ -72,6 +95,7 @@ async function prepareRollback(project: string, target: object, result: string):
   return {
     plan: (
       <>
+        {commit && <PlannedCommit project={project} commit={commit} />}
         <PlanDetails plan={plan} />
         {sourceOf(project) && (
           <p class="muted">
@@ -85,16 +109,23 @@ async function prepareRollback(project: string, target: object, result: string):
   };
 }
 
-export function rollBack(project: string, { version, content, name }: ProjectVersion): Action {
+export function rollBack(project: string, { version, content, name, commit }: ProjectVersion): Action {
   const subject = `${project} to version ${name}`;
+  const options: [string, string][] = [["--skip-migrations", "Skip the migrations of that version"]];
+  if (hasSnapshots(project)) options.unshift(["--with-data", "With the data of that version"]);
   return {
     verb: "Roll back",
     subject,
     isDisruptive: true,
-    field: hasSnapshots(project) ? { kind: "switch", label: "With the data of that version", initial: "" } : undefined,
-    command: (withData) => ["rollback", project, name, ...(withData ? ["--with-data"] : [])],
-    prepare: (withData) =>
-      prepareRollback(project, { version, content, with_data: withData !== "" }, `Rolling back ${subject}.`),
+    field: { kind: "switches", initial: "", options },
+    command: (value) => ["rollback", project, name, ...switchesIn(value)],
+    prepare(value) {
+      const on = switchesIn(value);
+      // A node of release 0.6 refuses the field `skip_migrations`, even if it is false.
+      const skip = on.includes("--skip-migrations") ? { skip_migrations: true } : {};
+      const target = { version, content, with_data: on.includes("--with-data"), ...skip };
+      return prepareRollback(project, target, `Rolling back ${subject}.`, commit);
+    },
   };
 }
 

@@ -14,6 +14,7 @@ const VERBS: Record<string, string> = {
   start: "starts",
   stop: "stops",
   restart: "restarts",
+  kill: "kills",
   pause: "briefly pauses",
   replace: "replaces",
   remove: "removes",

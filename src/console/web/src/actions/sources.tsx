@@ -1,28 +1,33 @@
 // The actions that deploy a project from a Git repository or a pasted Compose file.
 
 import { ApiError, post, put, url } from "../api/http";
-import type { PlanSource, SetSource, Source, SourcePlan } from "../api/types";
-import { applySource } from "../state/cluster";
+import type { PlanSource, ProjectRight, SetSource, Source, SourcePlan } from "../api/types";
+import { applySource, hasRight } from "../state/cluster";
 import { navigate, projectPath } from "../state/location";
+import { type Rights, describeMissing, missingRights, phraseOf } from "../ui/rights";
 import { CommitLine, DeployKey } from "../ui/source";
 import { Warning } from "../ui/states";
 import type { Action, Prepared } from "./action";
 import { readVariables } from "./pasted-variables";
-import { PlanDetails } from "./plan";
+import { PlanDetails, PlannedCommit } from "./plan";
 import { prepareRequest } from "./request";
 
 /** New values by name. Null removes a variable. */
 type VariableChanges = Record<string, string | null>;
 
+/** What the form of a source adds to its request. */
+interface SourceForm {
+  /** Variables, as in a `.env` file. */
+  dotenv?: string;
+  /** Called when the user gives the source more rights in the dialog. */
+  onAllow?: (rights: Rights) => void;
+}
+
 async function planOf(project: string, unsaved: PlanSource = {}): Promise<Prepared["plan"]> {
   const { plan, commit, builds, warnings } = await post<SourcePlan>(url`/v1/sources/${project}/plan`, unsaved);
   return (
     <>
-      {commit && (
-        <p class="planned-commit">
-          <CommitLine commit={commit} />
-        </p>
-      )}
+      {commit && <PlannedCommit project={project} commit={commit} />}
       {builds.length > 0 && (
         <p>
           Fizz builds <strong>{builds.join(", ")}</strong>
@@ -33,6 +38,28 @@ async function planOf(project: string, unsaved: PlanSource = {}): Promise<Prepar
       {warnings.length > 0 && <Warning text={warnings.map((it) => it.trim()).join("\n")} />}
     </>
   );
+}
+
+function withRights<T extends Rights>(settings: T, rights: ProjectRight[]): T {
+  return { ...settings, allow: [...(settings.allow ?? []), ...rights] };
+}
+
+/** Why a source has no plan. If it only lacks rights, `again` is the action for the settings that have them. */
+function refusal<T extends Rights>(
+  error: unknown,
+  settings: T,
+  again?: (settings: T) => Action,
+): Omit<Prepared, "plan"> {
+  const failure = ApiError.from(error);
+  const rights = missingRights(failure.message, settings);
+  if (!rights.length) return { failure };
+  const text = describeMissing(rights);
+  if (!rights.every(hasRight)) {
+    const needed = withRights(settings, rights).allow ?? [];
+    return { obstacle: { text: `${text}, which only a login with \`--allow ${needed.join(",")}\` can give.` } };
+  }
+  const remedy = again && { label: "Allow and plan again", choose: () => again(withRights(settings, rights)) };
+  return { obstacle: { text: `${text}.`, remedy } };
 }
 
 async function send(project: string, body: object): Promise<void> {
@@ -60,7 +87,7 @@ async function deployNow({ project, settings, started_ms }: Source): Promise<str
 }
 
 /** Only a stored repository has keys, and can be planned. It is therefore stored first, and paused until the user agrees. */
-export function followRepository(project: string, request: SetSource, dotenv: string): Action {
+export function followRepository(project: string, request: SetSource, form: SourceForm = {}): Action {
   const { url: address, branch, tags, files = [], trusted, allow } = request.settings ?? {};
   const options = [
     ...(branch ? ["--branch", branch] : []),
@@ -75,48 +102,70 @@ export function followRepository(project: string, request: SetSource, dotenv: st
     subject: project,
     command: () => ["git", "add", address ?? "", "-p", project, ...options],
     async prepare() {
-      const { variables, summary } = await readVariables(project, dotenv);
+      const { variables, summary } = await readVariables(project, form.dotenv ?? "");
       const source = await setSource(project, request, true);
       const note = <p class="muted">The source is stored, and stays paused until you deploy it.</p>;
       try {
         const plan = await planOf(project, { variables });
         return { plan: [plan, summary, note], run: () => store(project, variables).then(() => deployNow(source)) };
       } catch (error) {
-        return { plan: [<DeployKey source={source} />, summary, note], failure: ApiError.from(error) };
+        const refused = refusal(error, request.settings ?? {}, (settings) => {
+          form.onAllow?.({ allow: settings.allow });
+          return followRepository(project, { ...request, settings }, form);
+        });
+        return { plan: [refused.failure && <DeployKey source={source} />, summary, note], ...refused };
       }
     },
   };
 }
 
-export function deployFile(project: string, request: SetSource, dotenv = ""): Action {
+export function deployFile(project: string, request: SetSource, form: SourceForm): Action {
   const { trusted, allow } = request.settings ?? {};
   return {
     verb: "Deploy",
     subject: project,
     command: () => ["-p", project, "up", "-d", "--remove-orphans"],
     async prepare() {
-      const { variables, summary } = await readVariables(project, dotenv);
+      const { variables, summary } = await readVariables(project, form.dotenv ?? "");
       const { file, other_files } = request;
-      return {
-        plan: [await planOf(project, { file, other_files, trusted, allow, variables }), summary],
-        async run() {
-          await store(project, variables);
-          await setSource(project, request, false);
-          navigate(projectPath(project));
-          return `Deploying ${project}.`;
-        },
+      const run = async (): Promise<string> => {
+        await store(project, variables);
+        await setSource(project, request, false);
+        navigate(projectPath(project));
+        return `Deploying ${project}.`;
       };
+      try {
+        return { plan: [await planOf(project, { file, other_files, trusted, allow, variables }), summary], run };
+      } catch (error) {
+        const refused = refusal(error, request.settings ?? {}, (settings) => {
+          form.onAllow?.({ allow: settings.allow });
+          return deployFile(project, { ...request, settings }, form);
+        });
+        return { plan: null, ...refused };
+      }
     },
   };
 }
 
+/** Gives a repository more rights, and plans its deployment. */
+export function grant({ project, settings }: Source, rights: ProjectRight[]): Action {
+  const action = followRepository(project, { settings: withRights(settings, rights) });
+  return { ...action, label: `Allow it to ${phraseOf(rights)}` };
+}
+
 export function deploy(source: Source): Action {
   const { project, settings } = source;
+  // A pasted file gets its rights where it is edited.
+  const again = settings.url ? (settings: Source["settings"]) => followRepository(project, { settings }) : undefined;
   return {
     verb: settings.paused && source.running ? "Resume" : "Deploy",
     subject: project,
     command: () => (settings.paused ? ["git", "resume", project] : ["git", "sync", "--force", project]),
-    prepare: async () => ({ plan: await planOf(project), run: () => deployNow(source) }),
+    prepare: () =>
+      planOf(project).then(
+        (plan) => ({ plan, run: () => deployNow(source) }),
+        (error: unknown) => ({ plan: null, ...refusal(error, settings, again) }),
+      ),
   };
 }
 
@@ -198,7 +247,7 @@ export function saveVariables(source: Source, variables: VariableChanges, onSave
         // A variable may have to change while the repository is unavailable, or its files are invalid.
         (error: unknown) => ({
           plan: [summary, <p>You can save them anyway. They apply as soon as the source can be deployed.</p>],
-          failure: ApiError.from(error),
+          ...refusal(error, source.settings),
           run,
         }),
       ),

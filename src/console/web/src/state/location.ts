@@ -24,6 +24,13 @@ export function projectPath(project: string, service?: string): string {
   return service === undefined ? url`/projects/${project}` : url`/projects/${project}/${service}`;
 }
 
+/** In place of a version's name: the attempt that has no version yet, or else the newest version. */
+export const LATEST = "latest";
+
+export function versionPath(project: string, name: string): string {
+  return url`/projects/${project}/versions/${name}`;
+}
+
 export function tabPath(project: string, tab: "source" | "variables" | "images"): string {
   return withQuery(projectPath(project), { tab });
 }

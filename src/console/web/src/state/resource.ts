@@ -101,6 +101,36 @@ export function useResource<T>(path: string, rules: Rules = {}, load?: Loader<T>
   return resource;
 }
 
+interface Shared {
+  resource: Resource<unknown>;
+  users: number;
+  stop?: () => void;
+}
+
+const sharedByPath = new Map<string, Shared>();
+
+function sharedFor(path: string, rules: Rules, load?: Loader<unknown>): Shared {
+  const shared = sharedByPath.get(path) ?? { resource: new Resource(load ?? path, rules), users: 0 };
+  sharedByPath.set(path, shared);
+  return shared;
+}
+
+function watchShared(shared: Shared): () => void {
+  if (shared.users++ === 0) shared.stop = shared.resource.watch();
+  return () => {
+    if (--shared.users === 0) shared.stop?.();
+  };
+}
+
+/** Like `useResource`, but all components that show the document share one request. */
+export function useSharedResource<T>(path: string, rules: Rules): Resource<T>;
+export function useSharedResource<T>(path: string | null, rules: Rules, load?: Loader<T>): Resource<T> | undefined;
+export function useSharedResource<T>(path: string | null, rules: Rules, load?: Loader<T>): Resource<T> | undefined {
+  const shared = path === null ? undefined : sharedFor(path, rules, load);
+  useEffect(() => shared && watchShared(shared), [shared]);
+  return shared?.resource as Resource<T> | undefined;
+}
+
 /** Matches the events whose kinds begin with one of these texts. */
 export function kinds(...prefixes: string[]): (event: ApiEvent) => boolean {
   return (event) => prefixes.some((prefix) => event.kind.startsWith(prefix));

@@ -65,6 +65,16 @@ export function Section({ title, aside, children }: SectionProps): JSX.Element {
   );
 }
 
+/** An entry of a description list. */
+export function Fact({ name, children }: { name: string; children: ComponentChildren }): JSX.Element {
+  return (
+    <div>
+      <dt>{name}</dt>
+      <dd>{children}</dd>
+    </div>
+  );
+}
+
 /** Links to the parts of a view, by their parameter `tab`. */
 export function Tabs({ tabs }: { tabs: [tab: string, title: string][] }): JSX.Element {
   return (

@@ -4,7 +4,8 @@ import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { colour } from "./theme";
 
-const HEIGHT = 150;
+const HEIGHT = 156;
+const MARKS_HEIGHT = 18;
 const FONT = "11px Inter, system-ui, sans-serif";
 
 /** The lines differ in their pattern as well as in their colour. */
@@ -34,22 +35,26 @@ export interface Plot {
   destroy: () => void;
 }
 
-/** A problem is marked with a triangle, and a change with a circle. */
+/** The marks that have room, with their positions. A problem takes the place of a change. */
+function placeMarks(plot: uPlot, marks: Mark[], distance: number): (Mark & { x: number })[] {
+  const placed: (Mark & { x: number })[] = [];
+  for (const mark of marks.toSorted((a, b) => Number(b.isProblem) - Number(a.isProblem))) {
+    const x = Math.min(Math.round(plot.valToPos(mark.ms, "x", true)), plot.bbox.left + plot.bbox.width);
+    if (x >= plot.bbox.left && placed.every((it) => Math.abs(it.x - x) >= distance)) placed.push({ ...mark, x });
+  }
+  return placed;
+}
+
+/** A problem is marked with a triangle, and a change with a circle. They have their own row above the lines. */
 function drawMarks(plot: uPlot, marks: Mark[]): void {
   const [{ ctx, bbox }, size] = [plot, 4 * devicePixelRatio];
+  const y = bbox.top - (MARKS_HEIGHT / 2) * devicePixelRatio;
   ctx.save();
-  ctx.lineWidth = devicePixelRatio;
-  ctx.setLineDash([]);
-  for (const { ms, isProblem } of marks) {
-    const x = Math.min(Math.round(plot.valToPos(ms, "x", true)), bbox.left + bbox.width);
-    if (x < bbox.left) continue;
+  for (const { x, isProblem } of placeMarks(plot, marks, 2.5 * size)) {
     ctx.fillStyle = colour(isProblem ? "bad" : "muted");
-    ctx.globalAlpha = 0.35;
-    ctx.fillRect(x, bbox.top, devicePixelRatio, bbox.height);
-    ctx.globalAlpha = 1;
     ctx.beginPath();
-    if (isProblem) [-size, size, 0].forEach((dx) => ctx.lineTo(x + dx, bbox.top - (dx ? 0 : 2 * size)));
-    else ctx.arc(x, bbox.top - size, 0.75 * size, 0, 2 * Math.PI);
+    if (isProblem) [-size, size, 0].forEach((dx) => ctx.lineTo(x + dx, dx ? y + size : y - size));
+    else ctx.arc(x, y, 0.75 * size, 0, 2 * Math.PI);
     ctx.fill();
   }
   ctx.restore();
@@ -74,7 +79,7 @@ export function createPlot(parent: HTMLElement, names: string[], { format, isBin
     width: parent.clientWidth,
     height: HEIGHT,
     ms: 1,
-    padding: [12, 12, 0, 0],
+    padding: [MARKS_HEIGHT, 12, 0, 0],
     cursor: { y: false, sync: { key: "time" }, drag: { x: false, y: false } },
     scales: { y: { range: (_plot, _min, max) => [0, max * 1.1 || 1] } },
     series: [

@@ -13,9 +13,10 @@ import { Form, TextField, rowsFor } from "../ui/form";
 import { Icon, type IconName } from "../ui/icon";
 import { OtherFiles } from "../ui/other-files";
 import { Page } from "../ui/page";
+import type { Rights } from "../ui/rights";
 import { ControlDenied } from "../ui/source";
 import { Denied, Loaded, Warning } from "../ui/states";
-import { type Rights, RightsChoice } from "./source-rights";
+import { RightsChoice } from "./source-rights";
 
 type Kind = "git" | "file";
 
@@ -97,10 +98,11 @@ function SourceForm({ project, existing }: { project: string; existing?: Source 
     setProblem("");
     await discardDrafts();
     planned.current.add(name);
+    const form = { dotenv: texts.variables, onAllow: setRights };
     if (kind === "file") {
       // A node of release 0.5 refuses even an empty list.
       const files = { file: texts.file, other_files: otherFiles.length ? otherFiles : undefined };
-      openAction(deployFile(name, { settings: rights, ...files }, texts.variables));
+      openAction(deployFile(name, { settings: rights, ...files }, form));
       return;
     }
     const reference = texts.reference.trim() || undefined;
@@ -113,7 +115,7 @@ function SourceForm({ project, existing }: { project: string; existing?: Source 
       files: texts.files.split(/\s*,\s*/).filter(Boolean),
       ...rights,
     };
-    openAction(followRepository(name, { settings, token: (isHttp && texts.token) || undefined }, texts.variables));
+    openAction(followRepository(name, { settings, token: (isHttp && texts.token) || undefined }, form));
   };
   return (
     <Form class="form" onSubmit={() => void submit()}>

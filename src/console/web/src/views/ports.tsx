@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import type { NodeIngress } from "../api/types";
 import { changesReplicas } from "../state/cluster";
 import { projectPath } from "../state/location";
-import { useResource } from "../state/resource";
+import { useSharedResource } from "../state/resource";
 import { Badge, type Condition } from "../ui/condition";
 import { count } from "../ui/format";
 import { Section } from "../ui/page";
@@ -41,13 +41,18 @@ function conditionOf({ ports }: Row): Condition {
   return { tone: open.size ? "good" : "bad", label: count(open.size, "replica") };
 }
 
-/** The published ports of a service, a project or the cluster, if there are any. */
-export function Ports({ project, service }: { project?: string; service?: string }): JSX.Element | null {
-  const ingress = useResource<NodeIngress[]>("/v1/ingress", { on: changesReplicas, pauseMs: 1000 }).data.value;
-  const rows = rowsOf(ingress ?? []).filter((row) => {
+/** The published ports of a service, a project or the cluster. */
+export function usePorts(project?: string, service?: string): Row[] {
+  const ingress = useSharedResource<NodeIngress[]>("/v1/ingress", { on: changesReplicas, pauseMs: 1000 }).data.value;
+  return rowsOf(ingress ?? []).filter((row) => {
     const [ofProject, name] = row.service.split("/");
     return (project ?? ofProject) === ofProject && (service ?? name) === name;
   });
+}
+
+/** The published ports, if there are any. */
+export function Ports({ project, service }: { project?: string; service?: string }): JSX.Element | null {
+  const rows = usePorts(project, service);
   if (!rows.length) return null;
   const link = ({ service }: Row): JSX.Element => {
     const [project = "", name] = service.split("/");

@@ -1,13 +1,18 @@
 // The problems of `fizz status`, each with its cause and what helps, and what is changing or stopped.
 
 import type { JSX } from "preact";
-import type { Alert, Subject } from "../api/types";
+import type { Alert, ProjectVersion, Subject } from "../api/types";
 import { subjectOf } from "../state/cluster";
 import { projectPath, tabPath } from "../state/location";
-import { clock, sentence } from "../ui/format";
+import { usePermissions } from "../state/permissions";
+import { useVersionOutput, useVersions } from "../state/versions";
+import { clock } from "../ui/format";
 import { Icon } from "../ui/icon";
-import { Command, Prose, When } from "../ui/text";
-import { RemedyButtons, useRemedies } from "./remedies";
+import { LastLines } from "../ui/output";
+import { describeMissing } from "../ui/rights";
+import { Prose, When } from "../ui/text";
+import { Hint, partsOf } from "./hints";
+import { RemedyButtons, concernsVersions, failedVersionOf, missingRightsOf, serviceOf } from "./remedies";
 
 function pathOf(subject: string, project?: string | null): string | undefined {
   const views: Record<string, string> = {
@@ -54,12 +59,21 @@ export function Subjects({ subjects }: { subjects: Subject[] }): JSX.Element | n
   );
 }
 
+/** The last lines of what has failed in a version. The problem of a service shows only its own. */
+function Evidence({ problem, version }: { problem: Alert; version: ProjectVersion }): JSX.Element | null {
+  const service = serviceOf(problem)?.name;
+  const sections = useVersionOutput(problem.project ?? "", version)?.data.value ?? [];
+  const failed = sections.filter((it) => it.failure && it.lines.length);
+  const own = failed.find((it) => it.service === service);
+  const section = own ?? (problem.kind === "rollout_failed" ? failed[0] : undefined);
+  return section ? <LastLines section={section} /> : null;
+}
+
 function Problem({ problem }: { problem: Alert }): JSX.Element {
-  const { hint, silenced_until_ms: silencedUntilMs } = problem;
-  const remedies = useRemedies(problem);
-  // The buttons do all that this kind's hints suggest.
-  const needsHint = hint && problem.kind !== "source_failing";
-  const isCommand = hint.startsWith("fizz ");
+  const { project, silenced_until_ms: silencedUntilMs } = problem;
+  const versions = useVersions(concernsVersions(problem) ? project : null)?.data.value ?? [];
+  const situation = { ...usePermissions(project), problem, versions };
+  const [hint, version, rights] = [partsOf(situation), failedVersionOf(situation), missingRightsOf(problem)];
   return (
     <li>
       <Icon name={silencedUntilMs ? "idle" : problem.severity === "critical" ? "bad" : "warning"} />
@@ -72,16 +86,12 @@ function Problem({ problem }: { problem: Alert }): JSX.Element {
           <When ms={problem.since_ms} />
         </small>
         <p>
-          <Prose text={problem.cause} />
+          <Prose text={rights.length ? `${describeMissing(rights)}.` : problem.cause} />
         </p>
-        {!isCommand && needsHint && (
-          <p>
-            <Prose text={sentence(hint)} />
-          </p>
-        )}
-        {isCommand && !remedies.action && !remedies.links.length && <Command text={hint} />}
+        <Hint parts={hint} />
       </div>
-      <RemedyButtons problem={problem} {...remedies} />
+      <RemedyButtons situation={situation} hinted={hint.filter((it) => typeof it !== "string")} />
+      {version && <Evidence problem={problem} version={version} />}
     </li>
   );
 }

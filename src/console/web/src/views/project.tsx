@@ -1,4 +1,4 @@
-// One project: its services and versions, its source, its variables and its images.
+// One project: its site and versions, its services, its source, its variables and its images.
 
 import type { JSX } from "preact";
 import { ActionButton } from "../actions/dialog";
@@ -16,29 +16,57 @@ import { Problems } from "./problems";
 import { NOT_DEPLOYED, ServiceTable } from "./projects";
 import { RoutesOf } from "./routes";
 import { Secrets } from "./secrets";
+import { Site } from "./site";
 import { NoSource, SourceTab } from "./source";
-import { SourceCard } from "./source-card";
 import { UsageOf } from "./timeline";
 import { Variables } from "./variables";
 import { Versions } from "./versions";
 
+function StopOrRemove({ project }: { project: string }): JSX.Element {
+  return (
+    <Section title="Stop or remove">
+      <dl class="card settings ending">
+        {servicesOf(project).some((it) => it.intent === "run") && (
+          <div>
+            <dt>
+              Stop the project <small>Its containers and its data stay, and you can start it again.</small>
+            </dt>
+            <dd>
+              <ActionButton action={stop(project)} />
+            </dd>
+          </div>
+        )}
+        <div>
+          <dt>
+            Remove the project <small>Its containers and versions are deleted. Its volumes stay by default.</small>
+          </dt>
+          <dd>
+            <ActionButton action={removeProject(project)} />
+          </dd>
+        </div>
+      </dl>
+    </Section>
+  );
+}
+
 function Summary({ project }: { project: string }): JSX.Element {
+  const { may } = usePermissions(project);
   const own = servicesOf(project);
-  const source = sourceOf(project);
   return (
     <>
+      <Site project={project} />
       <Problems problems={status.data.value?.problems.filter((it) => it.project === project) ?? []} />
-      {source && <SourceCard source={source} />}
-      <Section title="Services">
-        <ServiceTable services={own} />
-      </Section>
+      <Versions project={project} />
       {own.length > 0 && (
         <>
+          <Section title="Services">
+            <ServiceTable services={own} />
+          </Section>
+          <UsageOf project={project} />
           <RoutesOf project={project} />
           <Ports project={project} />
-          <UsageOf project={project} />
           <DataOf project={project} />
-          <Versions project={project} />
+          {may("operate") && <StopOrRemove project={project} />}
         </>
       )}
     </>
@@ -88,13 +116,7 @@ export function Project({ name }: { name: string }): JSX.Element {
       <a class="button" href={withQuery("/logs", { project: name })}>
         Logs
       </a>
-      {may("operate") && (
-        <>
-          {own.some((it) => it.intent === "stop") && <ActionButton action={start(name)} />}
-          {own.some((it) => it.intent === "run") && <ActionButton action={stop(name)} />}
-          <ActionButton action={removeProject(name)} />
-        </>
-      )}
+      {may("operate") && own.some((it) => it.intent === "stop") && <ActionButton action={start(name)} primary />}
     </>
   );
   return (

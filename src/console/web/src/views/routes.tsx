@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import type { Certificate, HttpRoute } from "../api/types";
 import { changesReplicas, problemOf } from "../state/cluster";
 import { projectPath } from "../state/location";
-import { type Resource, kinds, useResource } from "../state/resource";
+import { type Resource, kinds, useResource, useSharedResource } from "../state/resource";
 import { Badge, type Condition, ofProblem, ofState } from "../ui/condition";
 import { count, visible } from "../ui/format";
 import { Page, Section } from "../ui/page";
@@ -13,8 +13,8 @@ import { Table } from "../ui/table";
 import { ExternalLink, Prose, When } from "../ui/text";
 import { Ports } from "./ports";
 
-function useRoutes(): Resource<HttpRoute[]> {
-  return useResource("/v1/http/routes", {
+export function useRoutes(): Resource<HttpRoute[]> {
+  return useSharedResource("/v1/http/routes", {
     on: (event) => changesReplicas(event) || event.kind === "certificate.state",
     pauseMs: 1000,
   });
@@ -32,11 +32,15 @@ function accessOf(route: HttpRoute): string {
   return [route.login && "Login", route.allow?.join(", ")].filter(Boolean).join(", from ") || "Public";
 }
 
-/** A route that has one host is a link. */
-function nameOf({ name, host, path, tls }: HttpRoute): JSX.Element | string {
-  if (!host || host.includes("*")) return visible(name);
-  const href = `${tls === "off" ? "http" : "https"}://${host}${path.startsWith("/") ? path : ""}`;
-  return <ExternalLink href={href}>{visible(name)}</ExternalLink>;
+/** The URL of a route that has one host. */
+export function addressOf({ host, path, tls }: HttpRoute): string | undefined {
+  if (!host || host.includes("*")) return undefined;
+  return `${tls === "off" ? "http" : "https"}://${host}${path.startsWith("/") ? path : ""}`;
+}
+
+function nameOf(route: HttpRoute): JSX.Element | string {
+  const href = addressOf(route);
+  return href ? <ExternalLink href={href}>{visible(route.name)}</ExternalLink> : visible(route.name);
 }
 
 function RouteTable({ rows }: { rows: HttpRoute[] }): JSX.Element {

@@ -1,21 +1,14 @@
 // What a source may do beyond running containers of its project.
 
 import type { JSX } from "preact";
-import type { ProjectRight, Source } from "../api/types";
+import type { ProjectRight } from "../api/types";
 import { hasRight, isTrusted } from "../state/cluster";
+import { RIGHTS, type Rights, phraseOf } from "../ui/rights";
 import { Prose } from "../ui/text";
 
-export type Rights = Pick<Source["settings"], "trusted" | "allow">;
-
-const RIGHTS: { right: ProjectRight; phrase: string; help: string }[] = [
-  { right: "build", phrase: "build images", help: "For a service with `build`." },
-  { right: "data", phrase: "keep data in the project's directory", help: "For a mount such as `./data`." },
-];
-
-export function describeRights({ trusted, allow }: Rights): string {
+export function describeRights({ trusted, allow = [] }: Rights): string {
   if (trusted) return "The source is trusted.";
-  const phrases = RIGHTS.filter(({ right }) => allow?.includes(right)).map((it) => it.phrase);
-  return phrases.length ? `The source may ${phrases.join(" and ")}.` : "The source is not trusted.";
+  return allow.length ? `The source may ${phraseOf(allow)}.` : "The source is not trusted.";
 }
 
 interface SwitchProps {

@@ -6,18 +6,18 @@ import { ActionButton, openAction } from "../actions/dialog";
 import { deployFile, disconnect } from "../actions/sources";
 import { url, withQuery } from "../api/http";
 import type { Source, SourceFile, Webhook } from "../api/types";
-import { servicesOf, sourceOf } from "../state/cluster";
+import { sourceOf } from "../state/cluster";
 import { usePermissions } from "../state/permissions";
 import { useResource } from "../state/resource";
 import { Form, TextField, rowsFor } from "../ui/form";
 import { OtherFiles } from "../ui/other-files";
 import { Section } from "../ui/page";
+import type { Rights } from "../ui/rights";
 import { ControlDenied, EditingRefused } from "../ui/source";
 import { Empty, Loaded, Warning } from "../ui/states";
 import { Command } from "../ui/text";
 import { SourceCard } from "./source-card";
-import { type Rights, RightsChoice, describeRights } from "./source-rights";
-import { CurrentOutput } from "./versions";
+import { RightsChoice, describeRights } from "./source-rights";
 
 function isSame(first: SourceFile, second: SourceFile): boolean {
   return first.file === second.file && JSON.stringify(first.other_files) === JSON.stringify(second.other_files);
@@ -31,7 +31,10 @@ function Editor({ source, stored }: { source: Source; stored: SourceFile }): JSX
   const edit = (change: Partial<SourceFile>): void =>
     setDraft({ files: { ...files, ...change }, base: draft?.base ?? stored });
   return (
-    <Form class="form wide" onSubmit={() => openAction(deployFile(source.project, { settings, ...files }))}>
+    <Form
+      class="form wide"
+      onSubmit={() => openAction(deployFile(source.project, { settings, ...files }, { onAllow: setRights }))}
+    >
       <TextField
         label="Compose file"
         rows={rowsFor(files.file, 10, 30)}
@@ -150,8 +153,7 @@ export function SourceTab({ project }: { project: string }): JSX.Element {
   if (!source) return <NoSource project={project} />;
   return (
     <>
-      <SourceCard source={source} isDetailed />
-      {may("sync") && servicesOf(project).length > 0 && <CurrentOutput source={source} />}
+      <SourceCard source={source} />
       <ControlDenied project={project} />
       {source.settings.url ? (
         <>

@@ -1,129 +1,131 @@
-// The stored versions of a project: where each came from, what it changed, and what has become of it.
+// The versions of a project: where each came from, what it changed, and what has become of it.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { ActionButton } from "../actions/dialog";
 import { rollBack } from "../actions/projects";
-import { url } from "../api/http";
-import type { ProjectVersion, Source, SourceLog } from "../api/types";
+import type { ProjectVersion, Source } from "../api/types";
+import { sourceOf } from "../state/cluster";
+import { LATEST, versionPath } from "../state/location";
 import { usePermissions } from "../state/permissions";
-import { type Resource, kinds, useResource } from "../state/resource";
+import { hasAttempt, hasFailed, servedBy, useVersions } from "../state/versions";
 import { Badge, ofState } from "../ui/condition";
-import { visible } from "../ui/format";
-import { Output } from "../ui/output";
+import { AttemptOutput } from "../ui/output";
 import { Section } from "../ui/page";
+import { missingRights } from "../ui/rights";
 import { CommitLine } from "../ui/source";
 import { Denied, Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
 import { Prose, When } from "../ui/text";
+import { Headline, authorOf, changesOf, ofVersion } from "../ui/version";
+import { AttemptStages, Stages } from "./stages";
 
-function useVersions(project: string): Resource<ProjectVersion[]> {
-  const path = url`/v1/deployments/${project}/revisions?callers=true`;
-  return useResource(path, { on: kinds("deployment.", "service."), pauseMs: 1000 });
-}
-
-function changesOf(version: ProjectVersion): string {
-  const changes = version.changes.map(({ service, change }) => `${service} ${change}`).join(", ");
-  if (version.returns_to) return `Rollback to ${version.returns_to}${changes && `: ${changes}`}`;
-  return changes || (version.version === 1 ? "First deployment" : "–");
-}
-
-function authorOf({ automatic, caller, by_name: node }: ProjectVersion): string {
-  return visible(automatic ?? (caller ? `${caller.name} on ${node}` : node));
-}
+/** How many versions are listed until the user asks for all. */
+const FIRST_VERSIONS = 5;
 
 function Changes({ version }: { version: ProjectVersion }): JSX.Element {
-  const { commit, failure, changed_variables: variables = [] } = version;
+  const { commit, failure, warning, changed_variables: variables = [] } = version;
   return (
     <>
-      {commit && (
-        <div>
-          <CommitLine commit={commit} />
-        </div>
-      )}
-      <div class={commit ? "muted" : undefined}>{changesOf(version)}</div>
+      <div>
+        <Headline version={version} />
+      </div>
+      {commit && <div class="muted">{changesOf(version)}</div>}
       {variables.length > 0 && (
         <div class="muted">
           Changed variables: <code>{variables.join(", ")}</code>
         </div>
       )}
       {failure && (
-        <div>
+        <div class="failure">
           <Prose text={failure} />
+        </div>
+      )}
+      {warning && (
+        <div class="caution">
+          <Prose text={warning} />
         </div>
       )}
     </>
   );
 }
 
-function VersionOutput({ project, name }: { project: string; name: string }): JSX.Element {
-  const log = useResource<SourceLog>(url`/v1/sources/${project}/log?version=${name}`, { everyMs: Infinity });
-  return <Output label={`Output of version ${name}`} log={log} />;
+/** An attempt that has no version yet. Its output is shown while it may explain a wait or a failure. */
+function Attempt({ source }: { source: Source }): JSX.Element {
+  const { may } = usePermissions(source.project);
+  const { project, commit, state, started_ms: startedMs } = source;
+  // The source's problem says all about these.
+  const needsConsent = state === "awaiting_approval" || missingRights(source.detail, source.settings).length > 0;
+  return (
+    <article class="card attempt" aria-label="Next version">
+      <header>
+        <a href={versionPath(project, LATEST)}>Next version</a>
+        <span>{commit && <CommitLine commit={commit} />}</span>
+        <Badge {...ofState(state)} />
+      </header>
+      <AttemptStages source={source} />
+      {may("sync") && Boolean(startedMs) && !needsConsent && <AttemptOutput project={project} />}
+    </article>
+  );
 }
 
-/** The output of the current version, unless the last attempt has deployed that version. */
-export function CurrentOutput({ source }: { source: Source }): JSX.Element | null {
-  const current = useVersions(source.project).data.value?.[0];
-  if (!current?.has_source) return null;
-  if (!current.returns_to && current.at_ms >= (source.started_ms ?? Infinity)) return null;
+function VersionTable({ project, versions }: { project: string; versions: ProjectVersion[] }): JSX.Element {
+  const { may } = usePermissions(project);
+  const [showsAll, setShowsAll] = useState(false);
+  const name = (it: ProjectVersion): JSX.Element => (
+    <>
+      <a href={versionPath(project, it.name)}>Version {it.name}</a>{" "}
+      {servedBy(project, it).length > 0 && <span class="tag serving">serving</span>}
+    </>
+  );
+  const isTarget = (it: ProjectVersion): boolean => it !== versions[0] && !hasFailed(it) && may("roll_back");
+  const origin = (it: ProjectVersion): JSX.Element => (
+    <>
+      <When ms={it.at_ms} />
+      {!(it.commit && it.automatic) && <div class="muted">{authorOf(it)}</div>}
+    </>
+  );
   return (
-    <Section title={`Output of version ${current.name}`}>
-      <div class="card source">
-        <VersionOutput project={source.project} name={current.name} />
-      </div>
-    </Section>
+    <div class="versions">
+      <Table
+        rows={showsAll ? versions : versions.slice(0, FIRST_VERSIONS)}
+        rowKey={(it) => it.name}
+        empty={<Empty title="No versions are stored" />}
+        detail={(it) => it.stage && it.result === "rolling_out" && <Stages project={project} version={it} />}
+        columns={[
+          { title: "Version", cell: name },
+          { title: "Changes", cell: (it) => <Changes version={it} /> },
+          { title: "State", cell: (it) => <Badge {...ofVersion(it)} /> },
+          { title: "Created", kind: "minor", cell: origin },
+          {
+            title: "Actions",
+            kind: "actions",
+            cell: (it) => isTarget(it) && <ActionButton action={rollBack(project, it)} />,
+          },
+        ]}
+      />
+      {versions.length > FIRST_VERSIONS && (
+        <button class="link" aria-expanded={showsAll} onClick={() => setShowsAll(!showsAll)}>
+          {showsAll ? "Show fewer versions" : `Show all ${versions.length} versions`}
+        </button>
+      )}
+    </div>
   );
 }
 
 export function Versions({ project }: { project: string }): JSX.Element {
   const { may, whyNot } = usePermissions(project);
   const versions = useVersions(project);
-  const [opened, setOpened] = useState<string>();
-  const current = versions.data.value?.[0];
+  const source = sourceOf(project);
+  const known = versions ? versions.data.value : [];
+  const attempt = source && known && hasAttempt(source, known) && <Attempt source={source} />;
   // A login that can change nothing does not miss this action.
   const reason = may("operate") && whyNot("roll_back");
-  const buttons = (it: ProjectVersion): JSX.Element => (
-    <>
-      {it !== current && may("roll_back") && <ActionButton action={rollBack(project, it)} />}
-      {it.has_source && may("sync") && (
-        <button
-          aria-label={`Output of version ${it.name}`}
-          aria-expanded={opened === it.name}
-          onClick={() => setOpened(opened === it.name ? undefined : it.name)}
-        >
-          Output
-        </button>
-      )}
-    </>
-  );
-  const table = (rows: ProjectVersion[]): JSX.Element => (
-    <div class="versions">
-      <Table
-        rows={rows}
-        rowKey={(it) => it.name}
-        empty={<Empty title="No versions are stored" />}
-        detail={(it) => opened === it.name && <VersionOutput project={project} name={it.name} />}
-        columns={[
-          {
-            title: "Version",
-            cell: (it) => (
-              <>
-                {it.name} {it === current && <span class="tag">current</span>}
-              </>
-            ),
-          },
-          { title: "Changes", cell: (it) => <Changes version={it} /> },
-          { title: "Result", cell: (it) => (it.result ? <Badge {...ofState(it.result)} /> : "–") },
-          { title: "From", kind: "minor", cell: authorOf },
-          { title: "When", kind: "minor", cell: (it) => <When ms={it.at_ms} /> },
-          { title: "Actions", kind: "actions", cell: buttons },
-        ]}
-      />
-    </div>
-  );
   return (
     <Section title="Versions">
-      <Loaded from={versions}>{table}</Loaded>
+      {attempt}
+      {versions && <Loaded from={versions}>{(all) => <VersionTable project={project} versions={all} />}</Loaded>}
+      {!versions && !attempt && <Empty title="No version is deployed" />}
       {reason && <Denied text={reason} />}
     </Section>
   );
