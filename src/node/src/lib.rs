@@ -86,8 +86,8 @@ pub use host::{advertised_inventory::NodeInventory, container_runtime::RuntimeSt
 pub use notifications::NOTIFICATIONS;
 pub use preflight::FieldError;
 pub use projects::{
-    migrations::migrations_in, parsed_compose::ParsedCompose, placements::Placements,
-    transition::deployed_services, transitive_dependents, version_facts::VersionFacts,
+    parsed_compose::ParsedCompose, placements::Placements, transition::deployed_services,
+    transitive_dependents, version_facts::VersionFacts,
 };
 pub use refusal::Refusal;
 pub use request::{

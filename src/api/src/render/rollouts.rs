@@ -16,7 +16,11 @@ use fizz_wire as wire;
 use crate::render;
 
 /// The stored versions of a deployment, newest first.
-pub(crate) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revision> {
+pub(crate) fn history(
+    view: &NodeView,
+    project: &ProjectName,
+    now: WallTime,
+) -> Vec<wire::Revision> {
     let revisions: Vec<(&RevisionKey, &RevisionRecord)> =
         view.state.revisions_of(project).map(|(key, revision)| (key, revision.as_ref())).collect();
     let mut current: BTreeMap<&ServiceName, &Template> = view
@@ -42,14 +46,14 @@ pub(crate) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revis
         let mut revision = revision(view, &revisions, (key, record), &current_services, result);
         let serves = serving.get(key).into_iter().flatten();
         revision.serves = Some(serves.map(ToString::to_string).collect());
-        add_stage(view, project, &mut revision);
+        add_stage(view, project, &mut revision, now);
         newest_first.push(revision);
     }
     newest_first
 }
 
-/// Adds the stage of the current version, unless its rollout has ended.
-fn add_stage(view: &NodeView, project: &ProjectName, revision: &mut wire::Revision) {
+/// Adds the stage of the current version, unless its watch has ended.
+fn add_stage(view: &NodeView, project: &ProjectName, revision: &mut wire::Revision, now: WallTime) {
     let is_current = matches!(
         revision.result,
         Some(wire::VersionResult::RollingOut | wire::VersionResult::Deployed)
@@ -57,7 +61,11 @@ fn add_stage(view: &NodeView, project: &ProjectName, revision: &mut wire::Revisi
     if !is_current {
         return;
     }
-    let Some(current) = view.version_stage(project) else { return };
+    let Some(current) = view.version_stage(project) else {
+        let is_watched = view.watched_until(project).is_some_and(|until| now <= until);
+        revision.stage = is_watched.then_some(wire::VersionStage::Watching);
+        return;
+    };
     if current.failure.is_some() {
         revision.result = Some(wire::VersionResult::Failed);
         revision.failure = current.failure;

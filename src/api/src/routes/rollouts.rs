@@ -42,7 +42,7 @@ pub(super) async fn history(
 ) -> ApiResult<Json<Vec<wire::Revision>>> {
     let view = app.backend.view();
     let name = lookup::deployed_project(&app.backend.view(), &project)?;
-    let mut revisions = rollouts::history(&view, &name);
+    let mut revisions = rollouts::history(&view, &name, (app.backend.clock)().wall);
     if query.callers {
         add_callers(&app, scope, &name, &mut revisions).await;
     }

@@ -406,7 +406,7 @@ impl<'a> Attempt<'a> {
             self.keep_log(provenance.time_ms).await;
         } else {
             info!(%project, subject, version, "deployed a source");
-            self.log.add(&format!("Deployed as version {version}."));
+            self.log.add(&format!("Created version {version}."));
         }
         self.status.deployed = Some(provenance.stamp());
         Ok(())

@@ -50,7 +50,7 @@ pub(super) struct Run {
 
 impl Run {
     fn new(view: &NodeView, container: &Arc<ContainerRecord>, since_ms: u64) -> Option<Self> {
-        let (kind, (version, revision)) = if view.runs_migration(&container.service) {
+        let (kind, (version, revision)) = if view.is_migration(container) {
             (OutputKind::Migration, view.version_of_migration(container)?)
         } else {
             (OutputKind::Replica, view.version_of_replica(container)?)
@@ -114,7 +114,7 @@ impl OpenRuns {
         container: &Arc<ContainerRecord>,
         pending_ms: Option<u64>,
     ) {
-        if !view.runs_migration(&container.service) {
+        if !view.is_migration(container) {
             return;
         }
         self.begun.retain(|id, _| view.state.container(*id).is_some());

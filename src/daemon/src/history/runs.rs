@@ -39,7 +39,7 @@ impl Recorder {
             ContainerState::Pending => runs.begin(&view, container, Some(event.at_ms)),
             ContainerState::Running => runs.begin(&view, container, None),
             ContainerState::Unhealthy
-                if container.state.has_ended() || view.runs_migration(&container.service) => {}
+                if container.state.has_ended() || view.is_migration(container) => {}
             ContainerState::Unhealthy | ContainerState::Stopped | ContainerState::Failed => {
                 let Some(run) = runs.end(&view, container, event) else { return };
                 let recorder = Arc::clone(self);

@@ -132,7 +132,7 @@ fn delays(store: &Store, hold: &Hold, container: &ContainerRecord) -> bool {
         }
         Forbidden::Change => {
             hold.container.is_some()
-                || (is_being_replaced(store, container) && container.state.is_up())
+                || is_being_replaced(store, container)
                 || container.state == ContainerState::Pending
         }
         Forbidden::Nothing => hold.container.is_some() && container.state.has_ended(),

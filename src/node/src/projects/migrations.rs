@@ -162,8 +162,7 @@ fn migration_templates(
 }
 
 /// The migrations of a kept version. Decoding all its definitions would take too long.
-#[must_use]
-pub fn migrations_in(revision: &RevisionRecord) -> BTreeSet<ServiceName> {
+fn migrations_in(revision: &RevisionRecord) -> BTreeSet<ServiceName> {
     let mut migrations = BTreeSet::new();
     for template in revision.services.values() {
         if !(template.definition.contains(COMPLETED) || template.definition.contains("pre_deploy"))

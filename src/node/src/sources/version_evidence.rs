@@ -1,7 +1,7 @@
 //! What the readers of a view learn about versions: which one a container counts for, and which ones kept crashing.
 
 use fizz_cluster::state::{ContainerRecord, CrashLoop, RevisionKey, RevisionRecord, Template};
-use fizz_model::{ServiceKey, spec::DependencyCondition};
+use fizz_model::ServiceKey;
 
 use crate::{
     BaseView,
@@ -30,18 +30,6 @@ impl BaseView {
         let ((key, revision), crash_loop) = crash_loop_of(&self.state, service, template)?;
         let working = working_version_before(&self.state, key).map(|(key, _)| key);
         Some(CrashingVersion { key, revision, crash_loop, working })
-    }
-
-    /// Whether another service waits for this one to complete before it starts.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn runs_migration(&self, key: &ServiceKey) -> bool {
-        let project = self.projects.get(&key.project);
-        project.into_iter().flat_map(|it| it.services.values()).any(|spec| {
-            let dependency = spec.depends_on.get(&key.service);
-            spec.pre_rollout_jobs().any(|job| *job == key.service)
-                || dependency.is_some_and(|it| it.condition == DependencyCondition::Completed)
-        })
     }
 
     /// The version for which a migration that starts now runs: the newest one that has its template.

@@ -205,7 +205,7 @@ fn a_migration_runs_for_the_newest_version_and_a_replica_for_the_first() {
     }
     let view = harness.view();
     let [migrate, web] = ["shop-migrate-1", "shop-web-1"].map(|name| harness.record(name));
-    assert!(view.runs_migration(&migrate.service) && !view.runs_migration(&web.service));
+    assert!(view.is_migration(&migrate) && !view.is_migration(&web));
     assert_eq!(view.version_of_migration(&migrate).unwrap().0.version, 2);
     assert_eq!(view.version_of_replica(&web).unwrap().0.version, 1);
 }

@@ -39,12 +39,11 @@ impl NodeView {
     fn is_server(&self, container: &ContainerRecord) -> bool {
         let key = &container.service;
         let spec = self.projects.get(&key.project).and_then(|it| it.services.get(&key.service));
-        let facts = self.version_facts.get(&key.project);
         container.state.is_up()
             && container.one_off.is_none()
             && !self.is_dead(container.node)
             && spec.is_none_or(|spec| !spec.deploy.mode.is_job())
-            && facts.is_none_or(|facts| !facts.migrations.has_container(&self.state, container))
+            && !self.is_migration(container)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The stage of a project's current version.
 
-use fizz_cluster::state::{NoticeKind, Stage};
+use fizz_cluster::state::{ContainerRecord, NoticeKind, Stage};
 use fizz_model::{ProjectName, ServiceKey, ServiceName};
 
 use super::progress::{UpdateWait, VersionProgress};
@@ -98,6 +98,13 @@ impl NodeView {
             waits_for: UpdateWait::Migration(awaited).describe(),
             failure: failed.map(|(key, reason)| format!("{}: {reason}", key.service)),
         })
+    }
+
+    /// Whether a container is a migration in the version that it was created for.
+    #[must_use]
+    pub fn is_migration(&self, container: &ContainerRecord) -> bool {
+        let facts = self.version_facts.get(&container.service.project);
+        facts.is_some_and(|facts| facts.migrations.has_container(&self.state, container))
     }
 
     /// Whether a migration of a service's project runs, so that its changes may wait for as long as that takes.

@@ -66,7 +66,7 @@ fn commits_that_build_the_same_image_are_no_versions() {
     shop.add(&["--trusted"]);
     shop.repository.write("app", "two");
     let second = shop.repository.commit("Say two");
-    assert_contains(&shop.sync(), "Deployed as version 2");
+    assert_contains(&shop.sync(), "Created version 2");
 
     shop.run(&["stop"]);
     for number in 0..3 {
