@@ -8,6 +8,7 @@ from programs import execute
 PACKAGES = {
     "postgresql-17": "postgresql=17",
     "postgresql-18": "postgresql=18",
+    "python-3.13": "python=3.13",
     # The first version with `serve s3`.
     "rclone": "rclone>=1.65",
     "docker-compose": "docker-compose>=5,<6",

@@ -1,4 +1,4 @@
-"""Stand-ins for the images that the pages name, made of busybox, PostgreSQL and the scripts in programs/."""
+"""Stand-ins for the images that the pages name, made of busybox, PostgreSQL, Python and the scripts in programs/."""
 
 import io
 import os
@@ -20,6 +20,10 @@ POSTGRES_PATHS = {
     "17": ("/var/lib/postgresql/data", "/var/lib/postgresql/data"),
     "18": ("/var/lib/postgresql/18/docker", "/var/lib/postgresql"),
 }
+# A lab can't reach PyPI, so the stand-in for Python's image has the wheels that the pages install.
+PYTHON_PACKAGES = ("flask", "gunicorn", "alembic", "psycopg[binary]")
+# Wheels expect these on every system.
+WHEEL_LIBRARIES = ("libdl.so.2", "libm.so.6", "libpthread.so.0", "libresolv.so.2", "librt.so.1")
 
 
 def create_image(machines: Machines, node: str, image: str) -> None:
@@ -49,7 +53,21 @@ def recipe(machines: Machines, image: str) -> tuple[list[Path], list[str]]:
             login = "ENV PGHOST=db PGUSER=postgres PGPASSWORD=example"
             environment = f"ENV PATH=/programs:/bin:{prefix}/bin VERSION={version}"
             return with_libraries([prefix / "bin/psql"]), [environment, login, 'CMD ["web"]']
+        case ["python", "3.13-slim"]:
+            return python_recipe(machines.tools.prefix("python-3.13"))
     raise AssertionError(f"there is no stand-in for the image {image}")
+
+
+def python_recipe(prefix: Path) -> tuple[list[Path], list[str]]:
+    python, modules, wheels = prefix / "bin/python3.13", prefix / "lib/python3.13", prefix / "wheels"
+    execute(python, "-m", "pip", "download", "--only-binary", ":all:", "--dest", wheels, *PYTHON_PACKAGES)
+    files = with_libraries([python, prefix / "bin/python", *modules.glob("lib-dynload/*.so")])
+    system = next(file.parent for file in files if file.name == "libc.so.6")
+    files += [system / name for name in WHEEL_LIBRARIES if system / name not in files]
+    # The folder `config-…` has only what compiles extensions.
+    files += [path for path in modules.iterdir() if not path.name.startswith(("config-", "lib-dynload"))]
+    environment = f"ENV PATH={prefix}/bin:/bin PIP_NO_INDEX=1 PIP_FIND_LINKS={wheels}"
+    return [*files, prefix / "bin/pip", wheels], [environment, 'CMD ["python"]']
 
 
 def with_libraries(programs: list[Path]) -> list[Path]:

@@ -1,7 +1,9 @@
-"""Stand-ins for Docker Hub, S3 and Let's Encrypt, under the names that the pages use. They end with the lab."""
+"""Stand-ins for Docker Hub, S3, a Git server and Let's Encrypt, under the pages' names for them. They end with the lab."""
 
 import json
+import sys
 
+import git_http
 from images import create_image
 from machines import HOSTS, Machines, wait_until
 from page import CHECKOUT
@@ -38,6 +40,16 @@ def serve_bucket(machines: Machines) -> None:
     buckets = machines.disk(machines.internet) / "s3"
     listener = f"{add_host(machines, S3_HOST)}:443"
     start_server(machines, S3_HOST, prepare_server(machines.tools, buckets, listener, machines.dir))
+
+
+def serve_repository(machines: Machines, path: str) -> None:
+    """Starts git.example.com with an empty repository, to which anybody can push."""
+    host = "git.example.com"
+    folder = machines.disk(machines.internet) / "git"
+    machines.shell(machines.internet, f"git init --bare --initial-branch main {folder / path}")
+    machines.shell(machines.internet, f"git -C {folder / path} config http.receivepack true")
+    keys = f"{machines.dir}/tls.pem {machines.dir}/tls.key"
+    start_server(machines, host, f"{sys.executable} {git_http.__file__} {folder} {add_host(machines, host)} {keys}")
 
 
 def serve_certificates(machines: Machines, site: str, site_address: str) -> None:

@@ -21,7 +21,7 @@ from tools import Tools
 # Beside other tests, a new node takes three minutes to pull the image of PostgreSQL.
 WAIT_SECONDS_MAX = 600
 # The names that the certificate of the stand-ins is valid for.
-HOSTS = ("registry-1.docker.io", "s3.example.com", "acme-v02.api.letsencrypt.org")
+HOSTS = ("registry-1.docker.io", "s3.example.com", "acme-v02.api.letsencrypt.org", "git.example.com")
 MOUNTS = 'mount --bind "$0/hosts" /etc/hosts && mount --bind "$0/certs" /etc/ssl/certs && exec "$@"'
 
 
