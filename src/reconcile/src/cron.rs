@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord};
+use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage};
 use fizz_model::{
     ContainerState, Millis, ScheduledTime, Slot, WallTime,
     spec::{ConcurrencyPolicy, CronSpec, MissedRunPolicy, RestartSpec},
@@ -114,6 +114,12 @@ pub(super) fn runs<'a>(
         kept.map(|container| Assignment { slot: container.slot, node: container.node }).collect();
     let finished: Vec<Assignment> = kept.into_iter().collect();
     JobRuns { pending: pending.into_iter().collect(), finished }
+}
+
+/// Whether new runs still get the previous template, as the update waits for a migration or for a user.
+pub(super) fn keeps_previous_template(view: &ServiceView<'_>) -> bool {
+    view.record.previous.is_some()
+        && (view.role.update_waits_for.is_some() || view.record.rollout.stage == Stage::Paused)
 }
 
 /// Whether a run must wait until the one that it replaces has ended.

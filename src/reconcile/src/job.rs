@@ -118,12 +118,13 @@ pub(super) fn progress(
     });
     let mut available_starts = parallelism.saturating_sub(started.count());
     let mut progress = Progress::default();
+    let may_update = !(is_cron && cron::keeps_previous_template(view));
     for replica in replicas {
         let is_new = !containers_of(&replica).iter().any(is_up_to_date);
         let may_start = !is_new || available_starts > 0;
         available_starts -= usize::from(is_new && may_start);
         let update = UpdatePermission {
-            may_update: true,
+            may_update,
             may_surge: may_start,
             may_stop: true,
             monitor_period: Millis(0),
@@ -225,7 +226,12 @@ fn steps_to_run(
             let is_backing_off =
                 others().any(|container| container.backing_off && is_kept(container));
             if assignment.node == me && !is_waiting && !is_backing_off && context.update.may_surge {
-                steps.push(Step::CreateRecord(assignment.slot, TemplateVersion::Current));
+                let version = if context.update.may_update {
+                    TemplateVersion::Current
+                } else {
+                    TemplateVersion::Previous
+                };
+                steps.push(Step::CreateRecord(assignment.slot, version));
             }
         }
     }

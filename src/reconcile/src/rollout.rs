@@ -528,6 +528,10 @@ pub(super) fn outcome(
         }
         Stage::Progressing | Stage::Canary | Stage::RollingBack => {}
     }
+    // The update of a scheduled service only waits for the migrations. Its runs neither prove nor fail it.
+    if view.spec.x_fizz.cron.is_some() {
+        return view.role.update_waits_for.is_none().then_some(RolloutOutcome::Succeeded);
+    }
     let update_spec = update_spec(view);
     // Unplaced replicas can neither change nor fail.
     let replica_count = view.assignments.len();

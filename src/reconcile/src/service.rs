@@ -45,7 +45,9 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
     for (name, view) in project.services.iter().filter(|service| is_selected(service.0)) {
         let blocked = blocker(project, view);
         let recovery_blocker = blocked.as_ref().and_then(|_| recovery_blocker(project, view));
+        let one_off_blocker = blocked.as_ref().and_then(|_| awaited_dependency(project, view));
         let context = ServiceContext {
+            one_off_blocker: one_off_blocker.as_ref(),
             blocked: blocked.as_ref(),
             recovery_blocker: recovery_blocker.as_ref(),
             missing_container: order::missing_container(project, view),
@@ -98,13 +100,17 @@ fn blocker(project: &Project<'_>, view: &ServiceView<'_>) -> Option<Blocked> {
 
 /// The dependency or the migration that the service's current version waits for. A dependency that has failed comes first.
 fn awaited_service(project: &Project<'_>, view: &ServiceView<'_>) -> Option<Blocked> {
-    let own = order::blocked(project, Start::first(view, job_requirement(project.me, view)));
+    let own = awaited_dependency(project, view);
     match &view.role.update_waits_for {
         Some(waiting) if own.as_ref().is_none_or(|own| !own.is_permanent) => {
             Some(Blocked { waiting: waiting.clone(), is_permanent: false })
         }
         Some(_) | None => own,
     }
+}
+
+fn awaited_dependency(project: &Project<'_>, view: &ServiceView<'_>) -> Option<Blocked> {
+    order::blocked(project, Start::first(view, job_requirement(project.me, view)))
 }
 
 /// What blocks the start of a container that keeps up a replica as it has run before.
@@ -156,6 +162,9 @@ struct ServiceContext<'a> {
     blocked: Option<&'a Blocked>,
     /// What blocks the start of containers that keep up a replica as it has run before.
     recovery_blocker: Option<&'a Blocked>,
+    /// What blocks the start of containers of `fizz run` with the current template. They wait only for their dependencies, as
+    /// they may be meant to repair the version.
+    one_off_blocker: Option<&'a Blocked>,
     /// Another container that must exist before these can be created, as they use its namespaces or volumes, or link to it.
     missing_container: Option<Arc<str>>,
     /// Whether dependents that must stop first are still running.
@@ -326,9 +335,12 @@ fn one_off_step(
                 container.waits_for_attach && container.record.runtime_id.is_some();
             let blocked = if one_off.no_deps {
                 None
+            } else if container.record.matches_template(&view.record.template) {
+                context.one_off_blocker
             } else {
-                context.blocked.map(|blocked| &blocked.waiting)
+                context.recovery_blocker
             };
+            let blocked = blocked.map(|blocked| &blocked.waiting);
             (is_pending && !waits_for_attach).then(|| {
                 container_step::first_step(container, blocked, context.missing_container.as_ref())
             })

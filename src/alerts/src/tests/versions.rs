@@ -20,7 +20,8 @@ fn marked_view(state: ContainerState) -> NodeView {
     let (key, _) = view.state.revisions().iter().next().unwrap();
     let crash_loop = CrashLoop { at: START, reason: "shop-db-1 crashed 3 times".to_owned() };
     let crash_loops = [("db".parse().unwrap(), crash_loop)].into();
-    let watch = WatchRecord { rollout_ended: START, is_complete: true, crash_loops };
+    let watch =
+        WatchRecord { rollout_ended: START, is_complete: true, is_abandoned: false, crash_loops };
     let change = Change::Watch(key.clone(), Some(Arc::new(watch)));
     write(&mut view, change);
     view

@@ -6,7 +6,7 @@ use base64::{
 };
 use fizz_node::{
     NodeView,
-    sources::{Source, SourceState},
+    sources::{Provenance, Source, SourceState},
 };
 use fizz_wire as wire;
 use sha2::{Digest, Sha256};
@@ -53,7 +53,7 @@ pub(crate) fn source(view: &NodeView, source: &Source<'_>) -> wire::Source {
         state,
         detail,
         commit: source.status.and_then(|it| it.commit.clone()).map(commit),
-        running: source.running().and_then(|it| it.commit).map(commit),
+        running: serving_provenance(view, source).and_then(|it| it.commit).map(commit),
         node: source.status.map(|it| view.name_of(it.node)),
         started_ms: source.status.map(|it| it.started.0),
         approval: if let SourceState::AwaitingApproval(hash, _) = current {
@@ -69,6 +69,15 @@ pub(crate) fn source(view: &NodeView, source: &Source<'_>) -> wire::Source {
             .collect(),
         age_recipient: repository.map(|it| it.age_recipient.clone()),
     }
+}
+
+/// Where the running containers come from. That is not the current version while it is queued or migrating.
+fn serving_provenance(view: &NodeView, source: &Source<'_>) -> Option<Provenance> {
+    if !view.version_stage(source.project).is_some_and(|stage| stage.leaves_earlier_version()) {
+        return source.running();
+    }
+    let (key, _) = view.serving_versions(source.project).pop_last()?;
+    Provenance::of(&view.state.revisions().get(key)?.model)
 }
 
 /// The type of an SSH key and its fingerprint, as `ssh-keygen -l` prints it. `None` unless the text is `TYPE BASE64`.

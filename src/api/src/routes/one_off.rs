@@ -40,12 +40,10 @@ pub(super) async fn run(
 ) -> ApiResult<Response> {
     let key = parse_key(&project, &service)?;
     let view = app.backend.view();
-    let record = view
-        .state
-        .services()
-        .get(&key)
+    let template = view
+        .one_off_template(&key)
         .ok_or_else(|| ApiError::NotFound { kind: "service", name: key.to_string() })?;
-    let definition = serde_json::from_str(&record.template.definition)
+    let definition = serde_json::from_str(&template.definition)
         .map_err(|why| ApiError::Internal(format!("invalid definition of {key}: {why}")))?;
     let (mut request, overrides) = run_request(key, &definition, run.clone())?;
     // An access token without `--trusted` must not gain access to the node or to other projects.

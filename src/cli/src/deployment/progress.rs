@@ -1,12 +1,19 @@
 //! The progress of rollouts as text, and their results for commands that wait for them.
 
-use fizz_client::wait::{
-    readiness::{ServiceFilter, Snapshot},
-    rollouts::{canaries_are_updated, replicas_text},
+use fizz_client::{
+    containers,
+    wait::{
+        readiness::{ServiceFilter, Snapshot},
+        rollouts::{canaries_are_updated, replicas_text},
+    },
 };
-use fizz_wire::{RolloutStage, Service, ServiceIntent};
+use fizz_model::WallTime;
+use fizz_wire::{Container, RolloutStage, Service, ServiceIntent};
 
 use crate::{invocation::Invocation, output::progress_row::Severity, projects::history};
+
+/// The restarts of a new container that are worth a warning.
+const RESTARTS_MIN: u32 = 2;
 
 /// The progress of a service's rollout, like `2/10 updated, 1 failing`.
 #[must_use]
@@ -76,6 +83,21 @@ pub(crate) fn warn_of_pauses(invocation: &Invocation, snapshot: &Snapshot, filte
                 "service {name} is paused; unless Fizz is copying its data, resume it with `fizz unpause {name} -p {project}`"
             ));
         }
+    }
+}
+
+/// Warns of the containers that are newer than `start_time`, and have been restarted again and again. They are no error, as
+/// many programs exit until their database is up.
+pub(crate) fn warn_of_restarts(invocation: &Invocation, snapshot: &Snapshot, start_time: WallTime) {
+    let restarted = snapshot.containers.iter().filter(|container| {
+        container.created_ms >= start_time.0
+            && container.restarts >= RESTARTS_MIN
+            && containers::is_running(container)
+    });
+    for Container { name, restarts, service, project, .. } in restarted {
+        invocation.output.warn(&format!(
+            "{name} is running, but it was restarted {restarts} times and may keep crashing; see `fizz logs {service} -p {project}`"
+        ));
     }
 }
 

@@ -59,7 +59,8 @@ impl CrashLoops {
     }
 }
 
-/// Whether the end of a container says nothing about its version: it is meant to end, or a service that it needs is down.
+/// Whether the end of a container says nothing about its version: it is meant to end, a later version drops it, or a
+/// service that it needs is down.
 fn is_excused(store: &Store, container: &ContainerRecord) -> bool {
     let key = &container.service;
     let Some(spec) = store.projects.spec_of(key) else { return true };
@@ -73,5 +74,9 @@ fn is_excused(store: &Store, container: &ContainerRecord) -> bool {
     container.one_off.is_some()
         || spec.deploy.mode.is_job()
         || store.projects.is_awaited_to_complete(key)
+        || store
+            .projects
+            .get(&key.project)
+            .is_some_and(|it| it.version.transition.is_retiring(&key.service))
         || spec.depends_on.keys().any(is_down)
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_cluster::state::{Change, DesiredState, OneOff};
-use fizz_model::{ContainerId, ContainerName, ContainerState, ServiceKey};
+use fizz_model::{ContainerId, ContainerName, ContainerState, ServiceKey, ServiceName};
 
 use super::{ContainerAgent, apply_steps::new_container_record};
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
     placement::services::place_one_off,
     projects::definition,
     store::Store,
+    versions::progress::VersionProgress,
 };
 
 impl ContainerAgent {
@@ -61,10 +62,16 @@ impl ContainerAgent {
             let reason = format!("container `{name}` already exists: choose another `--name`");
             return Err(Refusal::Conflict(reason));
         }
+        let progress = VersionProgress::of(store, &key.project);
+        let held = progress.as_ref().and_then(|it| it.held_template(&key.service)).cloned();
+        // The earlier version needs none of the migrations that its update waits for.
+        let pending = progress.filter(|_| held.is_some()).into_iter().flat_map(|it| it.pending);
+        let pending: BTreeSet<ServiceName> = pending.cloned().collect();
         if !request.no_deps {
-            start_dependencies(store, &key, now)?;
+            start_dependencies(store, &key, &pending, now)?;
         }
-        let mut container = new_container_record(store, id, &key, &record, &record.template, now);
+        let template = held.as_ref().unwrap_or(&record.template);
+        let mut container = new_container_record(store, id, &key, &record, template, now);
         container.name = name;
         container.one_off = Some(OneOff {
             definition,
@@ -94,8 +101,13 @@ impl ContainerAgent {
     }
 }
 
-/// Starts the services that a service depends on, directly or indirectly.
-fn start_dependencies(store: &mut Store, key: &ServiceKey, now: Now) -> Result<(), Refusal> {
+/// Starts the services that a service depends on, directly or indirectly, apart from those in `skipped`.
+fn start_dependencies(
+    store: &mut Store,
+    key: &ServiceKey,
+    skipped: &BTreeSet<ServiceName>,
+    now: Now,
+) -> Result<(), Refusal> {
     let service_key = |service| ServiceKey { project: key.project.clone(), service };
     let mut pending = vec![key.service.clone()];
     let mut dependencies = BTreeSet::new();
@@ -107,7 +119,8 @@ fn start_dependencies(store: &mut Store, key: &ServiceKey, now: Now) -> Result<(
             }
         }
     }
-    let dependencies: Vec<ServiceKey> = dependencies.into_iter().map(service_key).collect();
+    let dependencies = dependencies.difference(skipped).cloned();
+    let dependencies: Vec<ServiceKey> = dependencies.map(service_key).collect();
     refuse_to_start(store, &key.project, &dependencies)?;
     for key in in_dependency_order(store, dependencies) {
         store.update_service(&key, now, |record| {

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use fizz_cluster::state::{DesiredState, SnapshotStage};
 use fizz_model::{
-    ProjectName, ServiceKey, ServiceName,
+    NodeId, ProjectName, ServiceKey, ServiceName,
     spec::{NetworkMode, ServiceSpec},
 };
 use fizz_reconcile::{self as reconcile, Project, ServiceView};
+use fizz_scheduler::Rejection;
 
 use crate::{
     Now, Placements, deployments::ports::publish_same_port,
@@ -24,6 +25,8 @@ pub(super) struct Rivalry {
     retiring: ServiceName,
     /// Why, as it follows "because".
     reason: &'static str,
+    /// Whether the successor has no node, but gets one once the retiring service is gone.
+    makes_room: bool,
 }
 
 impl Rivalry {
@@ -50,9 +53,13 @@ pub(super) fn rivalries(
         }
         for successor in transition.successors.iter().filter_map(|name| name.parse().ok()) {
             let Some(new) = parsed.spec.services.get(&successor) else { continue };
-            let lacks_place = !placements.unplaced(&successor).is_empty();
-            if let Some(reason) = rivalry_reason(parsed, new, old, lacks_place) {
-                rivalries.push(Rivalry { successor, retiring: key.service.clone(), reason });
+            let makes_room = placements
+                .rejections(&successor)
+                .iter()
+                .any(|(node, rejection)| ends_with_removal(store, parsed, &key, *node, rejection));
+            if let Some(reason) = rivalry_reason(parsed, new, old, makes_room) {
+                let retiring = key.service.clone();
+                rivalries.push(Rivalry { successor, retiring, reason, makes_room });
             }
         }
     }
@@ -70,7 +77,7 @@ fn rivalry_reason(
     parsed: &ParsedProject,
     new: &ServiceSpec,
     old: &ServiceSpec,
-    lacks_place: bool,
+    makes_room: bool,
 ) -> Option<&'static str> {
     let claim_of = |spec: &ServiceSpec| parsed.rules.get(&spec.name).map(|it| it.resource_claim());
     let (new_claim, old_claim) = claim_of(new).zip(claim_of(old))?;
@@ -93,15 +100,56 @@ fn rivalry_reason(
         Some("it may listen on the same ports of its node")
     } else if shares_device {
         Some("it uses the same device")
-    } else if lacks_place && (new_claim.conflicts_with(old_claim) || uses_devices(parsed, old)) {
+    } else if makes_room {
         Some("no node has room for both")
     } else {
         None
     }
 }
 
-fn uses_devices(parsed: &ParsedProject, spec: &ServiceSpec) -> bool {
-    parsed.rules.get(&spec.name).is_some_and(|rules| rules.needs_devices())
+/// Whether a node's reason against a replica ends once the service `old` is removed.
+fn ends_with_removal(
+    store: &Store,
+    parsed: &ParsedProject,
+    old: &ServiceKey,
+    node: NodeId,
+    rejection: &Rejection,
+) -> bool {
+    let Some(rules) = parsed.rules.get(&old.service) else { return false };
+    let containers = store.containers.of_service(old);
+    let count = containers.filter(|it| it.node == node && it.one_off.is_none()).count() as u64;
+    let claim = rules.resource_claim();
+    let free_afterwards = |free: u64, reserved: u64, total: u64| {
+        free.saturating_add(reserved.saturating_mul(count)).min(total)
+    };
+    match rejection {
+        Rejection::Port { owner, .. } | Rejection::ContainerName { owner, .. } => owner == old,
+        Rejection::Cpus { requested_milli, free_milli, total_milli } => {
+            *requested_milli <= free_afterwards(*free_milli, claim.cpus_milli, *total_milli)
+        }
+        Rejection::Memory { requested_bytes, free_bytes, total_bytes } => {
+            *requested_bytes <= free_afterwards(*free_bytes, claim.memory_bytes, *total_bytes)
+        }
+        Rejection::Devices(shortage) => {
+            count != 0 && rules.needs_devices() && shortage.requested <= shortage.total
+        }
+        Rejection::Colocated(_, rejection) => {
+            ends_with_removal(store, parsed, old, node, rejection)
+        }
+        Rejection::Unschedulable(_)
+        | Rejection::Runtime(_)
+        | Rejection::Platform { .. }
+        | Rejection::Name { .. }
+        | Rejection::Label { .. }
+        | Rejection::Constraint { .. }
+        | Rejection::MissingResource { .. }
+        | Rejection::OtherReplicasData { .. }
+        | Rejection::PerNodeMax { .. }
+        | Rejection::External(_)
+        | Rejection::Affinity(_)
+        | Rejection::AntiAffinity(_)
+        | Rejection::FullDisk => false,
+    }
 }
 
 /// The retiring services that are the last obstacle of a successor among `services`.
@@ -110,18 +158,18 @@ pub(super) fn last_obstacles(
     services: &BTreeSet<ServiceName>,
     rivalries: &[Rivalry],
 ) -> BTreeSet<ServiceName> {
-    let is_prepared = |view: &ServiceView<'_>| {
+    let is_prepared = |view: &ServiceView<'_>, rivalry: &Rivalry| {
         let has_image = view.containers.iter().any(|container| {
             container.record.runtime_id.is_some()
                 && container.record.matches_template(&view.record.template)
         });
         view.record.desired_state == DesiredState::Run
-            && (has_image || !view.unplaced.is_empty())
+            && (has_image || rivalry.makes_room)
             && reconcile::is_free_to_start(project, view)
     };
     let waiting = rivalries.iter().filter(|rivalry| {
         services.contains(&rivalry.successor)
-            && project.services.get(&rivalry.successor).is_some_and(is_prepared)
+            && project.services.get(&rivalry.successor).is_some_and(|it| is_prepared(it, rivalry))
     });
     waiting.map(|rivalry| rivalry.retiring.clone()).collect()
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_cluster::state::{
-    Change, DeploymentRecord, DesiredState, Rollout, ServiceRecord, Template,
+    Change, DeploymentRecord, DesiredState, Rollout, ServiceRecord, Stage, Template,
 };
 use fizz_model::{
     Millis, ProjectName, ServiceKey, ServiceName,
@@ -17,6 +17,7 @@ use super::{
     history::{record_revision, renew_revision},
     init::{init_container_of, is_init_container_of},
     next_transition::{NextTransition, is_in_use},
+    watches::record_abandonment,
 };
 use crate::{
     Now, PlannedAction, PlannedService,
@@ -54,6 +55,8 @@ pub(crate) struct NewDeployment<'a> {
     pub(crate) version: u64,
     /// The version that is restored, if this is a rollback.
     pub(super) rollback_to: Option<u64>,
+    /// Whether it is a rollback with data. Nothing of the version that it leaves may run on that data.
+    pub(crate) restores_data: bool,
     /// Whether the project uses the mesh, which spans the nodes.
     pub(crate) uses_mesh: bool,
     /// The time that replaced containers may take to stop.
@@ -124,6 +127,9 @@ pub(crate) fn apply(
         store.state.deployments().get(name).is_none_or(|it| it.version != deployment.version);
     abandon_stuck_reverts(store, name, now);
     prepare_undo(store, name, &deployment, &decisions, removed, now);
+    if is_new_version {
+        record_abandonment(store, name, now);
+    }
     let next = NextTransition {
         store,
         name,
@@ -134,9 +140,13 @@ pub(crate) fn apply(
         takeovers: &deployment.takeovers,
         is_new_version,
         is_rollback: deployment.rollback_to.is_some(),
+        restores_data: deployment.restores_data,
     };
     let awaits_migrations = next.awaits_migrations() && store.can_write(TRANSITIONS);
     let transition = next.decide();
+    if let Some(spec) = deployment.spec.filter(|_| awaits_migrations && !deployment.restores_data) {
+        keep_earlier_schedules(store, spec, &mut decisions);
+    }
     let other_services =
         OtherServices { removed, transition: &transition, grace: deployment.grace };
     let (model, other_changes) =
@@ -184,6 +194,25 @@ pub(crate) fn apply(
         renew_revision(store, name, now);
     }
     drop_unused_secrets(store, now);
+}
+
+/// Gives each changed service with a cron schedule a rollout, in which its runs keep the earlier template until the
+/// migrations have completed.
+fn keep_earlier_schedules(store: &Store, project: &ProjectSpec, decisions: &mut [ServiceDecision]) {
+    for ServiceDecision { plan, record } in decisions {
+        let key = ServiceKey { project: project.name.clone(), service: plan.service.clone() };
+        let has_schedule = |spec: &ServiceSpec| spec.x_fizz.cron.is_some();
+        let stays_scheduled = store.projects.spec_of(&key).is_some_and(has_schedule)
+            && project.services.get(&key.service).is_some_and(|it| has_schedule(it));
+        let Some(current) = store.state.services().get(&key).filter(|_| stays_scheduled) else {
+            continue;
+        };
+        let earlier = current.previous.as_deref().unwrap_or(&current.template);
+        if !earlier.is_same(&record.template) {
+            record.previous = Some(Arc::new(earlier.clone()));
+            record.rollout.stage = Stage::Progressing;
+        }
+    }
 }
 
 /// What a deployment does to the services that it does not apply.

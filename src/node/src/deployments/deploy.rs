@@ -164,6 +164,7 @@ pub(crate) fn deploy(
             files: &compose_files(store, project, request, &planned.orphans),
             version: planned.version,
             rollback_to: None,
+            restores_data: false,
             uses_mesh,
             grace: request.grace,
             secrets: secret_changes(store, &name, request)?,

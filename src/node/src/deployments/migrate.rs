@@ -72,6 +72,7 @@ pub(crate) fn migrate(
         files: &deployment.files,
         version: version + 1,
         rollback_to: None,
+        restores_data: false,
         uses_mesh: true,
         grace: None,
         secrets: vec![],

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::state::{DesiredState, ServiceRecord, Stage};
-use fizz_model::{ProjectName, ServiceKey, ServiceName, spec::ProjectSpec};
+use fizz_model::{ContainerState, ProjectName, ServiceKey, ServiceName, spec::ProjectSpec};
 
 use crate::{
     projects::{
         migrations::migrations_of,
         renames::Rename,
-        transition::{TRANSITIONS, Transition},
+        transition::{TRANSITIONS, Transition, deployed_services},
     },
     store::Store,
     versions::progress::VersionProgress,
@@ -29,6 +29,7 @@ pub(super) struct NextTransition<'a> {
     pub(super) takeovers: &'a [Rename],
     pub(super) is_new_version: bool,
     pub(super) is_rollback: bool,
+    pub(super) restores_data: bool,
 }
 
 impl NextTransition<'_> {
@@ -38,7 +39,9 @@ impl NextTransition<'_> {
             return next;
         }
         let earlier = Transition::of(&self.store.state, self.name);
-        self.add_retiring(&earlier, &mut next);
+        if !self.restores_data {
+            self.add_retiring(&earlier, &mut next);
+        }
         self.add_restored(&earlier, &mut next);
         self.add_stopped(&earlier, &mut next);
         next
@@ -64,16 +67,20 @@ impl NextTransition<'_> {
         let dropped: Vec<&ServiceKey> = deployed
             .filter(|key| {
                 self.removed.contains(key)
-                    || (earlier.is_retiring(&key.service) && !self.is_applied(key.service.as_str()))
+                    || (earlier.is_retiring(&key.service)
+                        && self.applied_record(key.service.as_str()).is_none())
             })
             .collect();
         let mut successors: BTreeSet<String> =
             self.changed.iter().map(ToString::to_string).collect();
         successors.extend(self.takeovers.iter().map(|rename| rename.new.to_string()));
         if dropped.iter().any(|key| earlier.is_retiring(&key.service)) {
-            successors.extend(earlier.successors.iter().cloned());
+            successors.extend(earlier.successors.iter().filter(|it| self.is_awaited(it)).cloned());
         }
-        successors.retain(|name| dropped.iter().all(|key| key.service.as_str() != name));
+        successors.retain(|name| {
+            dropped.iter().all(|key| key.service.as_str() != name)
+                && self.applied_record(name).is_none_or(|it| it.desired_state == DesiredState::Run)
+        });
         let has_reason_to_wait = !successors.is_empty()
             || self.awaits_migrations()
             || dropped
@@ -135,8 +142,21 @@ impl NextTransition<'_> {
             || (replicas.peek().is_some() && replicas.all(|it| it.stopped_on_request))
     }
 
-    fn is_applied(&self, name: &str) -> bool {
-        self.applied.iter().any(|(service, _)| service.as_str() == name)
+    /// Whether a successor of the earlier version is one of this version, too. It is not if a user has removed it, or has
+    /// given up its failed update.
+    fn is_awaited(&self, successor: &str) -> bool {
+        match self.applied_record(successor) {
+            Some(record) => {
+                record.rollout.last_failure.is_none() || record.rollout.stage == Stage::Paused
+            }
+            None => deployed_services(&self.store.state, self.name)
+                .any(|(service, _)| service.as_str() == successor),
+        }
+    }
+
+    fn applied_record(&self, name: &str) -> Option<&ServiceRecord> {
+        let mut applied = self.applied.iter();
+        applied.find(|(service, _)| service.as_str() == name).map(|(_, record)| *record)
     }
 
     fn runs_one_off(&self, key: &ServiceKey) -> bool {
@@ -144,10 +164,16 @@ impl NextTransition<'_> {
     }
 }
 
-/// Whether a service has a container that the earlier version may still need. Otherwise it is removed at once.
+/// Whether a service has a container that the earlier version may still need, or a migration that its node may just be
+/// starting. Otherwise it is removed at once.
 pub(super) fn is_in_use(store: &Store, key: &ServiceKey) -> bool {
     let is_job = store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_job());
+    let migrations = store.projects.get(&key.project).map(|parsed| &parsed.version.migrations);
     store.containers.of_service(key).any(|container| {
-        container.state.is_up() || (container.has_run() && !is_job && container.one_off.is_none())
+        let may_begin = container.state == ContainerState::Pending
+            && migrations.is_some_and(|it| it.has_container(&store.state, container));
+        container.state.is_up()
+            || may_begin
+            || (container.has_run() && !is_job && container.one_off.is_none())
     })
 }

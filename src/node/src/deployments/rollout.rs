@@ -34,7 +34,7 @@ use super::{
     ports::conflicts,
     replace_reasons::explain_replacements,
     skipped_migrations::skip_migrations,
-    watches::{crash_loop_of, is_marked},
+    watches::{crash_loop_of, is_abandoned, is_marked},
 };
 use crate::{
     DataChange, DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
@@ -52,7 +52,7 @@ use crate::{
         volumes::revert::write_revert,
     },
     preflight,
-    projects::{definition, renames::set_renames},
+    projects::{definition, renames::set_renames, transition::deployed_services},
     secrets::mounts::lost_secret_errors,
     store::Store,
 };
@@ -206,6 +206,7 @@ pub(crate) fn roll_back(
         files: &deployment.files,
         version: plan.version,
         rollback_to: Some(target.version),
+        restores_data: mode == RollbackMode::WithData,
         uses_mesh: deployment.overlay,
         grace: None,
         secrets: vec![],
@@ -366,13 +367,17 @@ pub fn rollback_target(
     request: &RollbackRequest,
 ) -> Result<(RevisionKey, Arc<RevisionRecord>), Refusal> {
     let name = &request.project;
-    let keys = service_keys(state, name, request.service.as_slice())?;
+    let mut keys = service_keys(state, name, request.service.as_slice())?;
+    if request.service.is_none() {
+        let deployed: BTreeSet<_> = deployed_services(state, name).map(|(it, _)| it).collect();
+        keys.retain(|key| deployed.contains(&key.service));
+    }
     let revisions: Vec<_> =
         state.revisions_of(name).map(|(key, revision)| (key.clone(), revision.clone())).collect();
     let matching: Vec<_> =
         revisions.iter().filter(|(key, _)| is_requested(request, key)).cloned().collect();
     let Some(version) = request.version else {
-        // The default target is never a version whose rollout has just failed, or one that kept crashing.
+        // The default target is never a version whose rollout has just failed, or one that is known not to work.
         let failed: Vec<(&ServiceName, Template)> = keys
             .iter()
             .filter_map(|key| Some((&key.service, failed_template(state, key)?)))
@@ -384,18 +389,19 @@ pub fn rollback_target(
                     template.is_none_or(|template| is_other_version(template, failed))
                 })
         });
-        let (crashing, others): (Vec<_>, Vec<_>) =
-            candidates.partition(|(key, revision)| kept_crashing(state, request, key, revision));
-        return others.into_iter().next().ok_or_else(|| {
-            let reason = match crashing.first() {
-                Some((key, _)) => format!(
-                    "version {} of `{name}` kept crashing, and no other one has worked: to return to it anyway, name it",
-                    key.version
-                ),
-                None => format!("`{name}` has no earlier version: see `fizz history {name}`"),
+        let mut newest_flaw = None;
+        for (key, revision) in candidates {
+            let Some(flaw) = flaw_of(state, request, &key, &revision) else {
+                return Ok((key, revision));
             };
-            Refusal::Conflict(reason)
-        });
+            newest_flaw.get_or_insert((key.version, flaw));
+        }
+        return Err(Refusal::Conflict(match newest_flaw {
+            Some((version, flaw)) => format!(
+                "version {version} of `{name}` {flaw}, and no other one has worked: to return to it anyway, name it"
+            ),
+            None => format!("`{name}` has no earlier version: see `fizz history {name}`"),
+        }));
     };
     match matching.as_slice() {
         [(key, revision)] => match &request.service {
@@ -415,6 +421,20 @@ pub fn rollback_target(
             );
             Err(Refusal::Conflict(reason))
         }
+    }
+}
+
+/// Why a user must name a version to return to it.
+fn flaw_of(
+    state: &ClusterState,
+    request: &RollbackRequest,
+    key: &RevisionKey,
+    revision: &RevisionRecord,
+) -> Option<&'static str> {
+    if is_abandoned(state, key) {
+        Some("never got past its migrations")
+    } else {
+        kept_crashing(state, request, key, revision).then_some("kept crashing")
     }
 }
 

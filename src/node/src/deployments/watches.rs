@@ -10,7 +10,8 @@ use fizz_cluster::state::{
 };
 use fizz_model::{ContentHash, Millis, ProjectName, ServiceKey, ServiceName, WallTime};
 
-use crate::{Now, store::Store};
+use super::history::current_revision;
+use crate::{Now, store::Store, versions::progress::VersionProgress};
 
 /// How long a version is watched after its rollout.
 pub(crate) const WATCH_TIME: Millis = Millis::from_secs(10 * 60);
@@ -58,6 +59,11 @@ pub(crate) fn crash_loop_of<'a>(
 /// Whether a version is marked with a crash loop.
 pub(crate) fn is_marked(state: &ClusterState, key: &RevisionKey) -> bool {
     state.watches().get(key).is_some_and(|watch| !watch.crash_loops.is_empty())
+}
+
+/// Whether a version was superseded before it could replace any container.
+pub(crate) fn is_abandoned(state: &ClusterState, key: &RevisionKey) -> bool {
+    state.watches().get(key).is_some_and(|watch| watch.is_abandoned)
 }
 
 /// The last version before this one that is not known to have failed, to have crashed or to have been rolled back.
@@ -109,9 +115,11 @@ pub(crate) fn record_rollout_ends(
             continue;
         }
         let Some(revision) = state.revisions().get(key) else { continue };
+        let is_complete = has_rolled_out(state, project, revision);
         let record = WatchRecord {
             rollout_ended: now.wall,
-            is_complete: has_rolled_out(state, project, revision),
+            is_complete,
+            is_abandoned: !is_complete && watch.is_some_and(|it| it.is_abandoned),
             crash_loops: watch.map(|it| it.crash_loops.clone()).unwrap_or_default(),
         };
         changes.push(Change::Watch(key.clone(), Some(Arc::new(record))));
@@ -119,6 +127,25 @@ pub(crate) fn record_rollout_ends(
     for change in changes {
         // Another node may mark the version at the same time.
         store.write_low_priority(change, now);
+    }
+}
+
+/// Records that the current version is being superseded, if it still waits for migrations.
+pub(crate) fn record_abandonment(store: &mut Store, project: &ProjectName, now: Now) {
+    let Some((key, revision)) = current_revision(&store.state, project) else { return };
+    let Some(progress) = VersionProgress::of(store, project) else { return };
+    let watch = store.state.watches().get(key);
+    let has_served =
+        watch.is_some_and(|it| it.is_complete) || has_rolled_out(&store.state, project, revision);
+    let waits = !progress.pending.is_empty() || progress.earlier().next().is_some();
+    if waits && !has_served && store.can_write(WATCHES) {
+        let record = WatchRecord {
+            rollout_ended: watch.map_or(now.wall, |it| it.rollout_ended),
+            is_complete: false,
+            is_abandoned: true,
+            crash_loops: watch.map(|it| it.crash_loops.clone()).unwrap_or_default(),
+        };
+        store.write(Change::Watch(key.clone(), Some(Arc::new(record))), now);
     }
 }
 

@@ -134,6 +134,7 @@ fn place_group(
         let slot = unplaced_slot.slot;
         let node = unplaced_slot.node;
         let unplaced = Unplaced { slot, node, reason, is_temporary };
+        placements.set_rejections(unplaced_slot.service.clone(), unplaced_slot.rejections);
         placements.add_unplaced(unplaced_slot.service, unplaced);
     }
     for input in &inputs {

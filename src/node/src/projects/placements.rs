@@ -1,15 +1,20 @@
 //! The placements of a project's replicas, as this node computes them: the node of each replica, or why it has none.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use fizz_model::ServiceName;
+use fizz_model::{NodeId, ServiceName};
 use fizz_reconcile::{Assignment, Unplaced};
+use fizz_scheduler::Rejection;
+
+/// The first reason of each node against a replica.
+type Rejections = Arc<Vec<(NodeId, Rejection)>>;
 
 /// The placements of a project's replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placements {
     assignments: BTreeMap<ServiceName, Vec<Assignment>>,
     unplaced: BTreeMap<ServiceName, Vec<Unplaced>>,
+    rejections: BTreeMap<ServiceName, Rejections>,
 }
 
 impl Placements {
@@ -23,6 +28,11 @@ impl Placements {
     #[must_use]
     pub fn unplaced(&self, service: &ServiceName) -> &[Unplaced] {
         self.unplaced.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    /// Why the scheduler has found no node for a replica of a service.
+    pub(crate) fn rejections(&self, service: &ServiceName) -> &[(NodeId, Rejection)] {
+        self.rejections.get(service).map_or(&[], |rejections| rejections.as_slice())
     }
 
     /// The assignments of all services.
@@ -54,12 +64,18 @@ impl Placements {
         self.unplaced.entry(service).or_default().push(replica);
     }
 
+    /// Sets why the scheduler has found no node for a replica of a service.
+    pub(crate) fn set_rejections(&mut self, service: ServiceName, rejections: Rejections) {
+        self.rejections.insert(service, rejections);
+    }
+
     /// Removes and returns the placements of these services.
     pub(crate) fn remove(&mut self, services: &[ServiceName]) -> Self {
         let mut removed = Self::default();
         for service in services {
             removed.assignments.extend(self.assignments.remove_entry(service));
             removed.unplaced.extend(self.unplaced.remove_entry(service));
+            removed.rejections.extend(self.rejections.remove_entry(service));
         }
         removed
     }

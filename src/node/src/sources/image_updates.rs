@@ -13,7 +13,10 @@ use fizz_model::{
 use serde_json::{Value, json};
 
 use super::{AutomaticRollout, next_failure, provenance::read_key};
-use crate::{BaseView, DeployRequest, FieldError, projects::transition::deployed_services};
+use crate::{
+    BaseView, DeployRequest, FieldError,
+    projects::transition::{Transition, deployed_services},
+};
 
 /// The key of a model under which each updated service has the image that its Compose file names.
 const ORIGINALS: &str = "x-updated-images";
@@ -74,7 +77,12 @@ impl BaseView {
         let mut followed = vec![];
         for (project, spec) in &self.projects {
             let mut by_image: BTreeMap<&str, AutoUpdateSpec> = BTreeMap::new();
-            for service in spec.services.values() {
+            if spec.services.values().all(|service| service.x_fizz.auto_update.is_none()) {
+                continue;
+            }
+            let transition = Transition::of(&self.state, project);
+            let deployed = || spec.services.values().filter(|it| !transition.is_retiring(&it.name));
+            for service in deployed() {
                 let Some(own) = &service.x_fizz.auto_update else { continue };
                 let settings =
                     by_image.entry(&service.container.image).or_insert_with(|| own.clone());
@@ -84,11 +92,8 @@ impl BaseView {
                 settings.schedule = settings.schedule.take().or_else(|| own.schedule.clone());
             }
             followed.extend(by_image.into_iter().filter_map(|(image, settings)| {
-                let services = spec
-                    .services
-                    .values()
-                    .map(AsRef::as_ref)
-                    .filter(|it| it.container.image == image);
+                let services =
+                    deployed().map(AsRef::as_ref).filter(|it| it.container.image == image);
                 let series = ImageSeries::of(image, settings.track).ok()?;
                 Some(FollowedImage {
                     project,

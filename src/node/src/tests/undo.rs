@@ -211,6 +211,24 @@ fn a_rollback_with_data_also_stops_what_an_unfinished_rollback_has_left() {
 }
 
 #[test]
+fn a_service_that_the_abandoned_version_has_added_never_runs_on_the_earlier_data() {
+    for is_retiring in [false, true] {
+        let mut harness = migrated(0);
+        let mailer = json!({"mailer": {"image": "mailer", "restart": "always"}});
+        up(&mut harness, mailer, |_| ());
+        finish(harness.view().base.volume_tasks, &mut harness);
+        harness.advance(60_000);
+        if is_retiring {
+            harness.roll_back(None, Some(1)).unwrap();
+            harness.advance(1_000);
+        }
+        assert_eq!(harness.images("mailer"), ["mailer"]);
+        roll_back_with_data(&mut harness);
+        expect_only_version_1_after_the_revert(&mut harness);
+    }
+}
+
+#[test]
 fn the_restored_migration_does_not_run_while_its_database_is_stopped() {
     let mut harness = migrated(1);
     harness.roll_back(None, Some(1)).unwrap();

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::state::{ClusterState, ContainerRecord, DesiredState, ServiceRecord, Stage};
+use fizz_cluster::state::{
+    ClusterState, ContainerRecord, DesiredState, ServiceRecord, Stage, Template,
+};
 use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, spec::ProjectSpec};
 use fizz_reconcile::{self as reconcile, VersionRole};
 
@@ -92,7 +94,7 @@ impl<'a> VersionProgress<'a> {
         ServiceKey { project: self.project.name.clone(), service: service.clone() }
     }
 
-    fn record(&self, service: &ServiceName) -> Option<&'a ServiceRecord> {
+    pub(super) fn record(&self, service: &ServiceName) -> Option<&'a ServiceRecord> {
         self.state.services().get(&self.key(service)).map(AsRef::as_ref)
     }
 
@@ -185,6 +187,12 @@ impl<'a> VersionProgress<'a> {
             .filter(|wait| matches!(wait, UpdateWait::Queue(_)) || record.previous.is_some())
     }
 
+    /// The template with which a service still runs, if its update waits for migrations.
+    pub(crate) fn held_template(&self, service: &ServiceName) -> Option<&'a Template> {
+        self.update_wait_of(service).filter(|_| !self.facts.migrations.contains(service))?;
+        self.record(service)?.previous.as_deref()
+    }
+
     /// The part of a service in the current version.
     pub(crate) fn role_of(&self, service: &ServiceName) -> VersionRole {
         VersionRole {
@@ -195,14 +203,13 @@ impl<'a> VersionProgress<'a> {
         }
     }
 
-    /// The first service that must still roll out before the retiring ones are removed. One whose rollout was rolled back
-    /// never does.
+    /// The first service that must still roll out before the retiring ones are removed. One that was rolled back or
+    /// removed never does.
     pub(crate) fn unfinished_successor(&self) -> Option<ServiceName> {
         let successors = self.facts.transition.successors.iter();
         successors.filter_map(|name| name.parse().ok()).find(|service| {
-            self.record(service).is_some_and(|record| {
-                record.desired_state == DesiredState::Run
-                    && record.replicas != 0
+            self.record(service).is_none_or(|record| {
+                record.replicas != 0
                     && (record.rollout.stage != Stage::Done
                         || record.rollout.last_failure.is_some())
             })

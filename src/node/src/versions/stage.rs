@@ -1,6 +1,6 @@
 //! The stage of a project's current version.
 
-use fizz_cluster::state::{ContainerRecord, NoticeKind, Stage};
+use fizz_cluster::state::{ContainerRecord, DesiredState, NoticeKind, Stage, Template};
 use fizz_model::{ProjectName, ServiceKey, ServiceName};
 
 use super::progress::{UpdateWait, VersionProgress};
@@ -79,6 +79,14 @@ impl NodeView {
             return Some(CurrentStage::new(VersionStage::Replacing, waits_for));
         }
         let service = retiring.first()?;
+        if let Some(successor) = progress.unfinished_successor()
+            && progress.record(service).is_some_and(|it| it.desired_state == DesiredState::Run)
+        {
+            let waits_for = format!(
+                "{successor} to roll out; to remove {service} anyway, run `fizz -p {project} down {service}`"
+            );
+            return Some(CurrentStage::new(VersionStage::Replacing, waits_for));
+        }
         Some(CurrentStage::new(VersionStage::Retiring, format!("{service} to be removed")))
     }
 
@@ -98,6 +106,14 @@ impl NodeView {
             waits_for: UpdateWait::Migration(awaited).describe(),
             failure: failed.map(|(key, reason)| format!("{}: {reason}", key.service)),
         })
+    }
+
+    /// The template for a container of `fizz run`. It is the earlier one for as long as the update waits for migrations.
+    #[must_use]
+    pub fn one_off_template(&self, key: &ServiceKey) -> Option<&Template> {
+        let progress = self.version_progress(&key.project);
+        let held = progress.and_then(|progress| progress.held_template(&key.service));
+        held.or_else(|| Some(&self.state.services().get(key)?.template))
     }
 
     /// Whether a container is a migration in the version that it was created for.

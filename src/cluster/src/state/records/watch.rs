@@ -25,6 +25,8 @@ pub struct WatchRecord {
     pub rollout_ended: WallTime,
     /// Whether all its services have rolled out.
     pub is_complete: bool,
+    /// Whether the next version came while it was queued, or before its migrations had completed.
+    pub is_abandoned: bool,
     /// The services that kept crashing while it was watched.
     pub crash_loops: BTreeMap<ServiceName, CrashLoop>,
 }
@@ -43,6 +45,7 @@ pub struct CrashLoop {
 pub(in crate::state) struct WatchEncoding {
     rollout_ended: u64,
     is_complete: bool,
+    is_abandoned: bool,
     crash_loops: List<(String, u64, String)>,
 }
 
@@ -54,6 +57,7 @@ impl From<&WatchRecord> for WatchEncoding {
         Self {
             rollout_ended: record.rollout_ended.0,
             is_complete: record.is_complete,
+            is_abandoned: record.is_abandoned,
             crash_loops: List(crash_loops.collect()),
         }
     }
@@ -68,6 +72,7 @@ impl WatchEncoding {
         Ok(WatchRecord {
             rollout_ended: WallTime(self.rollout_ended),
             is_complete: self.is_complete,
+            is_abandoned: self.is_abandoned,
             crash_loops,
         })
     }

@@ -94,6 +94,11 @@ pub(super) fn watch() -> Change {
     let key = RevisionKey { project: "p".parse().unwrap(), version: 4, content: ContentHash(6) };
     let crash_loop = CrashLoop { at: WallTime(8), reason: "no".to_owned() };
     let crash_loops = [("s".parse().unwrap(), crash_loop)].into();
-    let record = WatchRecord { rollout_ended: WallTime(7), is_complete: true, crash_loops };
+    let record = WatchRecord {
+        rollout_ended: WallTime(7),
+        is_complete: true,
+        is_abandoned: false,
+        crash_loops,
+    };
     Change::Watch(key, Some(Arc::new(record)))
 }

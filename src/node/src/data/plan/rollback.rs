@@ -16,6 +16,7 @@ use crate::{
     },
     deployments::decision::{ServiceDecision, changed_services},
     describe_data, leftover_data_name,
+    projects::transition::Transition,
     store::Store,
 };
 
@@ -156,7 +157,7 @@ pub(crate) fn abandon_later_versions(decisions: &mut [ServiceDecision]) {
     }
 }
 
-/// The services that stop until the data is back, even if they don't mount it: those that change, those that still have
+/// The services that stop until the data is back, even if they don't mount it: those that change or retire, those that still have
 /// containers of another version, and migrations, which would find their database stopped.
 pub(crate) fn services_to_stop(
     store: &Store,
@@ -165,8 +166,10 @@ pub(crate) fn services_to_stop(
     removed: &[ServiceKey],
 ) -> BTreeSet<ServiceKey> {
     let changed = changed_services(store, project, decisions);
+    let transition = Transition::of(&store.state, project);
     let unsettled = store.state.services_of(project).map(|(key, _)| key).filter(|key| {
         is_migration(store, key)
+            || transition.is_retiring(&key.service)
             || store.containers.of_service(key).any(|it| is_of_other_version(store, it))
     });
     let changed =

@@ -187,3 +187,78 @@ fn a_server_that_becomes_a_migration_is_replaced() {
     shop.deploy(2);
     assert_eq!(shop.running(), "db migrate:2 web:0 worker:2");
 }
+
+#[test]
+fn a_container_of_fizz_run_has_the_version_that_serves_and_repeats_no_migration() {
+    for kind in KINDS {
+        for service in ["web", "worker"] {
+            let mut shop = Shop::deployed(kind);
+            shop.deploy(2);
+            shop.end_migration(1);
+            let id = shop.harness.run_one_off(service, false);
+            shop.settle();
+            let view = shop.harness.view();
+            let container = view.state.container(id).unwrap();
+            let template = view.one_off_template(&container.service).unwrap();
+            assert!(template.definition.contains(&format!("{service}:1")), "{kind:?}");
+            assert!(container.state.is_up() && container.matches_template(template), "{kind:?}");
+            assert!(!shop.running().contains("migrate"), "{kind:?}");
+        }
+    }
+}
+
+#[test]
+fn scheduled_runs_keep_the_earlier_version_until_the_migration_has_completed() {
+    for kind in KINDS {
+        for own_keys in [json!({}), json!({"pre_deploy": {"service": "migrate"}})] {
+            if !matches!(kind, Kind::PreDeploy) && own_keys != json!({}) {
+                continue;
+            }
+            let mut shop = Shop::deployed(kind);
+            let deploy = |shop: &mut Shop, version: u32| {
+                let mut services = shop.services(version);
+                services["report"] =
+                    json!({"image": format!("report:{version}"), "x-fizz": own_keys});
+                services["report"]["x-fizz"]["cron"] =
+                    json!({"schedule": "* * * * *", "concurrency": "replace"});
+                shop.deploy_services(services);
+            };
+            let next_run = |shop: &mut Shop| {
+                shop.harness.advance(61_000);
+                let running = shop.harness.running_images().into_iter();
+                running.filter(|image| image.starts_with("report")).collect::<Vec<_>>()
+            };
+            deploy(&mut shop, 2);
+            shop.end_migration(0);
+            for version in [3, 4] {
+                deploy(&mut shop, version);
+                assert_eq!(next_run(&mut shop), ["report:2"], "{kind:?} {own_keys}");
+                shop.end_migration(1);
+                assert_eq!(next_run(&mut shop), ["report:2"], "{kind:?} {own_keys}");
+            }
+            deploy(&mut shop, 5);
+            shop.end_migration(0);
+            assert_eq!(next_run(&mut shop), ["report:5"], "{kind:?} {own_keys}");
+            assert_eq!(shop.stage(), None, "{kind:?} {own_keys}");
+        }
+    }
+}
+
+#[test]
+fn a_migration_whose_image_arrives_after_a_version_has_dropped_it_never_begins() {
+    let mut shop = Shop::deployed(Kind::PreDeploy);
+    shop.harness.hang_pull("migrate:2");
+    shop.deploy(2);
+    let mut services = shop.services(3);
+    services["schema"] = services.as_object_mut().unwrap().remove("migrate").unwrap();
+    services["web"]["x-fizz"]["pre_deploy"]["service"] = json!("schema");
+    shop.deploy_services(services);
+    shop.harness.clear_log();
+    shop.harness.finish_pull("migrate:2");
+    shop.settle();
+    assert!(!shop.harness.log().contains(&"start shop-migrate-1".to_owned()));
+    assert_eq!(shop.running(), "db migrate:3 web:1 worker:1");
+    shop.harness.exit_container("shop-schema-1", 0);
+    shop.settle();
+    assert_eq!((shop.running().as_str(), shop.stage()), ("db web:3 worker:3", None));
+}

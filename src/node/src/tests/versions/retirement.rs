@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{Kind, Shop};
-use crate::VersionStage;
+use super::{Harness, Kind, Shop};
+use crate::{ServiceVerb, VersionStage};
 
 /// The shop with a routed service of this name and with these keys in place of `web`.
 fn services(shop: &Shop, version: u32, name: &str, keys: &Value) -> Value {
@@ -151,4 +151,102 @@ fn a_user_can_remove_a_retiring_service_at_once() {
     shop.harness.down_services(&["web"]);
     shop.settle();
     assert!(!is_deployed(&shop, "web"));
+}
+
+#[test]
+fn a_rollback_without_a_number_leaves_a_version_that_drops_a_service() {
+    let mut shop = renamed(Kind::PreDeploy, "site", &json!({}));
+    shop.end_migration(1);
+    shop.harness.roll_back(None, None).unwrap();
+    shop.settle();
+    shop.end_migration(0);
+    assert_eq!((shop.running().as_str(), shop.stage()), ("db web:2 worker:2", None));
+}
+
+#[test]
+fn a_service_stays_if_a_user_stops_or_removes_its_broken_successor() {
+    let commands: [fn(&mut Harness); 2] =
+        [|it| it.apply_verb(&["site"], ServiceVerb::Stop(None)), |it| it.down_services(&["site"])];
+    for command in commands {
+        let mut shop = renamed(Kind::PreDeploy, "site", &json!({}));
+        shop.harness.set_healthy("site", false);
+        shop.end_migration(0);
+        command(&mut shop.harness);
+        shop.settle();
+        assert_eq!(
+            (shop.running().as_str(), routed_service(&shop)),
+            ("db web:2 worker:3", "web".into())
+        );
+        assert_eq!(shop.stage(), Some(VersionStage::Replacing));
+
+        shop.harness.set_healthy("site", true);
+        shop.deploy_services(services(&shop, 4, "site", &json!({})));
+        shop.end_migration(0);
+        assert_eq!((shop.running().as_str(), shop.stage()), ("db site:4 worker:4", None));
+    }
+}
+
+#[test]
+fn a_service_gives_way_only_to_a_successor_that_then_has_a_node() {
+    let reserving = |bytes: &str| json!({"resources": {"reservations": {"memory": bytes}}});
+    let elsewhere = json!({"placement": {"constraints": ["node.labels.zone == typo"]}});
+    let cases = [(reserving("1"), "site:3"), (reserving("2"), "web:2"), (elsewhere, "web:2")];
+    for mut keys in exclusive_keys().into_iter().chain([json!({})]) {
+        for (deploy, server) in &cases {
+            let mut shop = Shop::deployed(Kind::PreDeploy);
+            shop.harness.exit_immediately("migrate", 0);
+            // The node has one byte of memory.
+            keys["deploy"] = reserving("1");
+            shop.deploy_services(services(&shop, 2, "web", &keys));
+            keys["deploy"] = deploy.clone();
+            shop.deploy_services(services(&shop, 3, "site", &keys));
+            assert_eq!(
+                shop.running(),
+                format!("db {server} worker:3"),
+                "{keys} {:?} {:?}",
+                shop.harness.log(),
+                shop.harness.view().stuck
+            );
+        }
+    }
+}
+
+#[test]
+fn a_service_retires_once_the_user_has_given_up_a_failed_update() {
+    let mut shop = Shop::deployed(Kind::PreDeploy);
+    shop.harness.exit_immediately("migrate", 0);
+    let update = json!({"update_config": {"failure_action": "rollback"}});
+    let mut services = shop.services(1);
+    services["web"]["deploy"] = update;
+    shop.deploy_services(services.clone());
+    services.as_object_mut().unwrap().remove("worker");
+    let mut broken = services.clone();
+    broken["web"]["image"] = json!("missing");
+    shop.harness.refuse_image("missing");
+    shop.deploy_services(broken);
+    assert_eq!(shop.running(), "db web:1 worker:1");
+    shop.deploy_services(services);
+    assert_eq!((shop.running().as_str(), shop.stage()), ("db web:1", None));
+}
+
+#[test]
+fn a_retiring_service_gets_no_image_update_and_its_crashes_mark_no_version() {
+    let mut shop = Shop::deployed(Kind::PreDeploy);
+    let mut services = shop.services(2);
+    services["worker"]["image"] = json!("worker:2.0.0");
+    services["worker"]["x-fizz"] = json!({"auto_update": {"track": "patch"}});
+    shop.deploy_services(services);
+    shop.end_migration(0);
+    assert_eq!(shop.harness.view().followed_images().len(), 1);
+
+    let mut services = shop.services(3);
+    services.as_object_mut().unwrap().remove("worker");
+    shop.deploy_services(services);
+    for _ in 0..3 {
+        shop.harness.exit_container("shop-worker-1", 1);
+        shop.settle();
+    }
+    let view = shop.harness.view();
+    assert!(view.followed_images().is_empty());
+    assert!(view.state.watches().iter().all(|(_, watch)| watch.crash_loops.is_empty()));
 }

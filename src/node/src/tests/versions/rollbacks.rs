@@ -109,3 +109,23 @@ fn the_rollback_of_one_service_does_not_release_the_others_from_a_failed_migrati
         assert_eq!(shop.running(), "db web:1 worker:2", "{kind:?}");
     }
 }
+
+#[test]
+fn a_rollback_without_a_number_skips_the_versions_that_never_got_past_their_migrations() {
+    for kind in KINDS {
+        let mut shop = Shop::deployed(kind);
+        shop.deploy(2);
+        // Version 3 never leaves the queue.
+        shop.deploy(3);
+        shop.deploy(4);
+        shop.end_migration(1);
+        shop.end_migration(1);
+        shop.deploy(5);
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db web:5 worker:5", "{kind:?}");
+        shop.harness.roll_back(None, None).unwrap();
+        shop.settle();
+        shop.end_migration(1);
+        assert_eq!(shop.running(), RESTORED, "{kind:?}");
+    }
+}
