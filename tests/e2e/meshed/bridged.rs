@@ -29,7 +29,7 @@ services:
   migrate:
     image: busybox
     command: ["true"]
-    depends_on: [db, cache]
+    depends_on: [db, cache, private]
   web:
     image: busybox
     command: ["sleep", "1000"]

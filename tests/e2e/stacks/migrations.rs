@@ -71,13 +71,13 @@ fn a_version_waits_for_the_earlier_migration_and_a_rollback_outlasts_its_own() {
     assert!(third.wait().unwrap().success());
     assert_eq!(
         stack.exec("web-1", "cat /data/log"),
-        "begin 1\nend 1\nbegin 2\nend 2\nbegin 3\nend 3\n"
+        "begin 1\nend 1\nbegin 2\nend 2\nbegin 3\nend 3"
     );
 
-    stack
-        .fizz(&["rollback", &stack.project, "1"])
-        .expect_success()
-        .stderr_contains(&["its migration migrate has failed"]);
+    stack.fizz(&["rollback", &stack.project, "1"]).expect_success().stderr_contains(&[
+        "its migration migrate has failed",
+        "Version 4 has restored version 1.",
+    ]);
     assert_eq!(stack.exec("web-1", "echo $RELEASE").trim(), "1");
     assert_eq!(current(&stack)["serves"][0], "web");
     stack.down();

@@ -243,8 +243,18 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
             let warning = warning.replace(char::is_control, " ");
             invocation.output.warn(&format!("version {name}: {warning}"));
         }
+        if let Some(text) = versions.first().and_then(restored_version) {
+            invocation.output.note(&text);
+        }
     }
     Ok(())
+}
+
+/// What a version has restored, if it is a rollback.
+fn restored_version(revision: &Revision) -> Option<String> {
+    let commit = revision.commit.as_ref().map(|it| format!(", with commit {:.7}", it.id));
+    let (name, target) = (&revision.name, revision.returns_to?);
+    Some(format!("Version {name} has restored version {target}{}.", commit.unwrap_or_default()))
 }
 
 /// The options of commands that show a plan before they apply it.
