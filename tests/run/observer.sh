@@ -41,7 +41,7 @@ suite_deep_blog() {
         --step push-unrelated --step 'push-twice schema=fails' --step 'up schema=slow change=mailer until=migrating' \
         --step 'drain node=migration until=queued' --step 'rotate-secret until=queued' --step rebalance --step run \
         --step 'update-image schema=quick' --step rollback --step stale-image --step 'rollback migrations=skip' \
-        --step deploy-while-stopped --step crash-late --step fail-repeatedly
+        --step 'push schema=fails until=migrating' --step push --step deploy-while-stopped --step crash-late --step fail-repeatedly
     local migration seed=1
     for migration in pre_deploy pre_start dependency; do
         tests "observer with $migration" "${OBSERVE_BLOG[@]}" --seeds $((++seed)) --setup "migration=$migration" --steps 12

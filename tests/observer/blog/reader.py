@@ -2,7 +2,6 @@
 
 import http.client
 import re
-import time
 from collections import Counter
 
 from application import HOST
@@ -20,7 +19,6 @@ class Reader(Customer):
         self.figures: Counter[str] = Counter({"page views": 0, "page views that lacked a file": 0})
 
     def ask(self, address: str, query: int | str) -> list[str] | None:
-        began = time.time()
         # From the first crash until the operator has rolled back, there may be no server.
         is_excused = self.logbook.crashing is not None
         status, page = get(address, "/")
@@ -33,18 +31,11 @@ class Reader(Customer):
             return None
         service, version, token = re.search(r"<footer>(.*)</footer>", page)[1].split()
         self.figures["page views"] += 1
-        if missing and self.is_renaming(began) and all(status == 404 for status, _ in missing.values()):
-            self.figures["page views without a file during a rename"] += 1
-        elif missing:
+        if missing:
             self.figures["page views that lacked a file"] += 1
             statuses = {path: status or text for path, (status, text) in missing.items()}
             self.judge.report(15, f"a page of {service} {version} lacked its files through {address}: {statuses}")
         return [version, token]
-
-    def is_renaming(self, since: float) -> bool:
-        """Whether two services had the route. The guide names that as a limit."""
-        webs = [it for it in self.logbook.processes if it.role == "web" and since < (it.ended or time.time())]
-        return len({it.service for it in webs}) > 1
 
 
 def get(address: str, path: str) -> tuple[int | None, str]:

@@ -150,15 +150,16 @@ impl<'a> HttpBackends<'a> {
         })
     }
 
-    /// The backends in the [pool](Self::pool) of a route by their version, if there are several versions. A service with a
-    /// primary has none, as its other replicas must get no request.
+    /// The backends in the [pools](Self::pool) of some services by their version, if there are several versions. A service
+    /// with a primary has none, as its other replicas must get no request.
     #[doc(hidden)]
     #[must_use]
-    pub fn versions(&self, spec: &ServiceSpec, pool: &Pool) -> Vec<VersionBackends> {
-        if spec.x_fizz.primary.is_some() {
-            return vec![];
-        }
-        versions::split(pool, self.state, |backend| self.reaches(backend.node))
+    pub fn versions(&self, pools: &[(&ServiceSpec, Pool)]) -> Vec<VersionBackends> {
+        let pools = pools.iter().filter(|(spec, _)| spec.x_fizz.primary.is_none());
+        let versions: Vec<VersionBackends> = pools
+            .flat_map(|(_, pool)| versions::split(pool, self.state, |it| self.reaches(it.node)))
+            .collect();
+        if versions.len() < 2 { vec![] } else { versions }
     }
 
     fn reaches(&self, node: NodeId) -> bool {

@@ -36,7 +36,7 @@ pub struct VersionBackends {
     pub terminating: Vec<Backend>,
 }
 
-/// The backends of a pool by their version. It is empty unless there are several versions.
+/// The backends of a pool by their version.
 pub(super) fn split(
     pool: &Pool,
     state: &ClusterState,
@@ -55,7 +55,7 @@ pub(super) fn split(
             versions.entry(version).or_default().terminating.push(*backend);
         }
     }
-    if versions.len() < 2 { vec![] } else { versions.into_values().collect() }
+    versions.into_values().collect()
 }
 
 /// Whether a user keeps all visitors away from a canary. The version that a rollback replaces has no share either, but

@@ -95,6 +95,8 @@ struct Attempt<'a> {
     next: Provenance,
     /// The rollback that changed variables must not undo.
     rollback: Option<Rollback>,
+    /// Whether the project has got another version since the attempt made its plan.
+    is_outdated: bool,
     log: Arc<Log>,
 }
 
@@ -125,6 +127,7 @@ impl<'a> Attempt<'a> {
             running: source.running(),
             next: source.next_provenance(),
             rollback: if source.has_changed_variables() { source.rollback() } else { None },
+            is_outdated: false,
             log: Arc::new(Log::new(now)),
         })
     }
@@ -142,6 +145,10 @@ impl<'a> Attempt<'a> {
             },
             Err(failure) => Err(failure),
         };
+        if self.is_outdated {
+            // The source is still preparing, so its next attempt follows at once.
+            return log.add("The project has changed in the meantime, so Fizz plans again.");
+        }
         self.status.stage = result.unwrap_or_else(|failure| {
             let stage = match &failure {
                 Failure::Temporary(why) => SourceStage::Retrying(next_failure(
@@ -243,6 +250,9 @@ impl<'a> Attempt<'a> {
             Ok(selection) => self.apply(selection).await,
             Err(failure) => Err(failure),
         };
+        if self.is_outdated {
+            return result;
+        }
         let Err(mut failure) = result else { return result };
         let (Failure::Permanent(why) | Failure::Temporary(why)) = &mut failure;
         match self.apply_variables().await {
@@ -388,7 +398,8 @@ impl<'a> Attempt<'a> {
             .deploy(request, self.source.is_trusted, self.source.rights)
             .await;
         let deployed = deployed.map_err(|problem| {
-            if problem.status >= 500 || problem.kind == ProblemKind::VersionConflict {
+            self.is_outdated = problem.kind == ProblemKind::VersionConflict;
+            if problem.status >= 500 || self.is_outdated {
                 Failure::Temporary(problem_text(&problem))
             } else {
                 Failure::Permanent(problem_text(&problem))

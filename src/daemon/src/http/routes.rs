@@ -31,8 +31,8 @@ pub(super) fn desired(
     console_address: Option<SocketAddr>,
 ) -> Routes {
     let console_host = view.state.console().map(|console| &console.host);
-    let mut deployed = view.http_routes();
-    deployed.retain(|deployed| deployed.shadowed_by.is_none());
+    let (mut deployed, shadowed): (Vec<_>, Vec<_>) =
+        view.http_routes().into_iter().partition(|deployed| deployed.shadowed_by.is_none());
     // A project's pages there could read the console's secrets. It may have been deployed during a partition.
     deployed
         .retain(|deployed| console_host.is_none() || deployed.route.host.as_ref() != console_host);
@@ -50,7 +50,7 @@ pub(super) fn desired(
     for deployed in &deployed {
         let error_page = view.error_page(&deployed.service).and_then(|page| error_pages.add(page));
         let import = imports.get(&deployed.service);
-        routes.push(Route { error_page, ..route(deployed, import, &backends, view) });
+        routes.push(Route { error_page, ..route(deployed, &shadowed, import, &backends, view) });
     }
     routes.extend(console_host.map(|host| console_route(host, console_address)));
     Routes {
@@ -140,6 +140,7 @@ fn console_route(host: &HostName, address: Option<SocketAddr>) -> Route {
 
 fn route(
     deployed: &DeployedRoute<'_>,
+    shadowed: &[DeployedRoute<'_>],
     import: Option<&ImportRoute>,
     backends: &HttpBackends<'_>,
     view: &NodeView,
@@ -165,9 +166,13 @@ fn route(
         return Route { backends, without_backend, ..route };
     }
     let pool = backends.pool(deployed);
+    let active = weighted(&pool, view.me);
+    let mut pools = vec![(deployed.spec, pool)];
+    let renamed = shadowed.iter().filter(|other| view.is_renamed_route(deployed, other));
+    pools.extend(renamed.map(|other| (other.spec, backends.pool(other))));
     Route {
-        backends: weighted(&pool, view.me),
-        versions: backends.versions(deployed.spec, &pool).iter().map(version).collect(),
+        backends: active,
+        versions: backends.versions(&pools).iter().map(version).collect(),
         without_backend: without_backend(&deployed.service, deployed.spec, backends, view),
         ..route
     }

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::{
     live_settings::has_other_settings,
+    lookup::current_revision,
     watches::{crash_loop_of, delete_obsolete_watches, unmarked_version, working_version_before},
 };
 use crate::{
@@ -24,17 +25,6 @@ const REVISIONS_KEPT_MAX: usize = 10;
 
 /// How many of them can be kept for a rollback in place of newer ones.
 const REVISIONS_RESERVED_MAX: usize = 4;
-
-/// The revision of the current version, unless a partition has left another one with the same or a higher number.
-pub(super) fn current_revision<'a>(
-    state: &'a ClusterState,
-    name: &'a ProjectName,
-) -> Option<(&'a RevisionKey, &'a RevisionRecord)> {
-    let version = state.deployments().get(name)?.version;
-    let mut newest = state.revisions_of(name).filter(|(key, _)| key.version >= version);
-    let (key, revision) = newest.next()?;
-    (key.version == version && newest.next().is_none()).then_some((key, &**revision))
-}
 
 /// Writes the revision of the current version again, with the deployment's source. It keeps its key, which snapshots name.
 pub(super) fn renew_revision(store: &mut Store, name: &ProjectName, now: Now) {

@@ -1,8 +1,9 @@
-//! Finds the services that a request names, those that wait for a job, and whether their project is being removed.
+//! Finds the services that a request names, those that wait for a job, the current version of their project, and whether it
+//! is being removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::{ClusterState, Removal};
+use fizz_cluster::state::{ClusterState, Removal, RevisionKey, RevisionRecord};
 use fizz_model::{
     ProjectName, ServiceKey, ServiceName,
     spec::{ProjectSpec, ServiceSpec},
@@ -42,6 +43,17 @@ pub(crate) fn service_keys(
     let selected =
         keys.into_iter().filter(|key| services.is_empty() || services.contains(&key.service));
     Ok(selected.collect())
+}
+
+/// The revision of the current version, unless a partition has left another one with the same or a higher number.
+pub(super) fn current_revision<'a>(
+    state: &'a ClusterState,
+    name: &'a ProjectName,
+) -> Option<(&'a RevisionKey, &'a RevisionRecord)> {
+    let version = state.deployments().get(name)?.version;
+    let mut newest = state.revisions_of(name).filter(|(key, _)| key.version >= version);
+    let (key, revision) = newest.next()?;
+    (key.version == version && newest.next().is_none()).then_some((key, &**revision))
 }
 
 /// The `pre_deploy` jobs and init containers, each with the services that wait for it.

@@ -5,7 +5,7 @@ use fizz_model::{ProjectName, ServiceKey, ServiceName};
 use serde_json::Value;
 
 use super::{
-    decision::ServiceDecision, history::current_revision, planned_services::planned_service,
+    decision::ServiceDecision, lookup::current_revision, planned_services::planned_service,
 };
 use crate::{
     projects::{

@@ -10,7 +10,7 @@ use fizz_cluster::state::{
 };
 use fizz_model::{ContentHash, Millis, ProjectName, ServiceKey, ServiceName, WallTime};
 
-use super::history::current_revision;
+use super::lookup::current_revision;
 use crate::{Now, store::Store, versions::progress::VersionProgress};
 
 /// How long a version is watched after its rollout.

@@ -4,7 +4,7 @@ use fizz_cluster::{
     state::DesiredState,
     topology::{DeployedRoute, deployed_routes},
 };
-use fizz_model::ServiceKey;
+use fizz_model::{ServiceKey, spec::HttpRoute};
 
 use crate::NodeView;
 
@@ -40,6 +40,33 @@ impl NodeView {
             }
         }
         routes
+    }
+
+    /// Whether two routes are the same one under the old and the new name of its service. Each service then answers for
+    /// files that the other lacks, so both must admit the same visitors.
+    #[must_use]
+    pub fn is_renamed_route(&self, first: &DeployedRoute<'_>, second: &DeployedRoute<'_>) -> bool {
+        first.service.project == second.service.project
+            && self.is_retiring(&first.service) != self.is_retiring(&second.service)
+            && first.spec.x_fizz.ingress == second.spec.x_fizz.ingress
+            && *first.route == HttpRoute { port: first.route.port, ..second.route.clone() }
+    }
+
+    /// Whether a service is retiring, and a replica of its successor serves one of its routes.
+    #[must_use]
+    pub fn has_handed_over_route(&self, key: &ServiceKey) -> bool {
+        if !self.is_retiring(key) {
+            return false;
+        }
+        let routes = self.http_routes();
+        let mut serving = routes.iter().filter(|route| {
+            self.state
+                .containers_of(&route.service)
+                .any(|it| it.one_off.is_none() && it.is_serving())
+        });
+        serving.any(|new| {
+            routes.iter().any(|old| old.service == *key && self.is_renamed_route(old, new))
+        })
     }
 
     fn precedence(&self, key: &ServiceKey) -> Precedence {

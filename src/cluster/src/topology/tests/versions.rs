@@ -21,7 +21,7 @@ impl TestCluster {
         let templates = TemplateSpecs::new();
         let backends = HttpBackends::new(NodeId(1), state, &templates, Some(&view));
         let spec = &projects[&web().project].services[&web().service];
-        let versions = backends.versions(spec, &backends.pool_at(&web(), spec, |_| 80));
+        let versions = backends.versions(&[(spec, backends.pool_at(&web(), spec, |_| 80))]);
         let ids = |backends: Vec<Backend>| backends.iter().map(|it| it.container.0).collect();
         versions.into_iter().map(|it| [it.active, it.terminating].map(ids)).collect()
     }

@@ -27,7 +27,7 @@ const LAST_REPLICA_IDLE_COUNTS_MIN: u32 = 20;
 
 impl ExecutorState {
     /// Waits until no node routes clients to a container, and then, for at most `drain`, until it has no connections.
-    /// Returns at once when the container's service should no longer run.
+    /// Returns at once when a user stops or removes the container's service.
     pub(super) async fn drain(&self, container: ContainerId, drain: Millis) {
         tokio::select! {
             () = self.drain_connections(container, drain) => {}
@@ -72,20 +72,29 @@ impl ExecutorState {
         }
         let view = self.node.views.borrow();
         let record = view.state.container(container);
-        if record.is_some_and(|record| is_last_of_its_version(record, &view.state)) {
+        if record.is_some_and(|record| {
+            is_last_of_its_version(record, &view.state)
+                || view.has_handed_over_route(&record.service)
+        }) {
             LAST_REPLICA_IDLE_COUNTS_MIN
         } else {
             IDLE_COUNTS_MIN
         }
     }
 
-    /// Resolves when the container's service should no longer run.
+    /// Resolves when the container's service should no longer run, unless a successor takes its clients.
     async fn until_service_stops(&self, container: ContainerId) {
         let mut views = self.node.views.clone();
         let stopped = views.wait_for(|view| {
             let service = view.state.container(container).map(|container| &container.service);
             let record = service.and_then(|service| view.state.services().get(service));
-            record.is_none_or(|record| record.desired_state != DesiredState::Run)
+            record.is_none_or(|record| match record.desired_state {
+                DesiredState::Run => false,
+                DesiredState::Stop => true,
+                DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
+                    !service.is_some_and(|service| view.is_retiring(service))
+                }
+            })
         });
         // An error means that the daemon stops.
         let _ = stopped.await;

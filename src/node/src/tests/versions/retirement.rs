@@ -1,5 +1,6 @@
 //! A service that a version drops serves until its successor is ready.
 
+use fizz_model::ServiceKey;
 use serde_json::{Value, json};
 
 use super::{Harness, Kind, Shop};
@@ -68,6 +69,9 @@ fn the_route_moves_only_once_the_successor_has_rolled_out() {
                 (routed_service(&shop), shop.stage()),
                 (name.into(), Some(VersionStage::Retiring))
             );
+            let web =
+                ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
+            assert!(shop.harness.view().has_handed_over_route(&web));
             shop.harness.finish_stops();
             shop.settle();
             assert!(!is_deployed(&shop, "web"));
@@ -200,13 +204,7 @@ fn a_service_gives_way_only_to_a_successor_that_then_has_a_node() {
             shop.deploy_services(services(&shop, 2, "web", &keys));
             keys["deploy"] = deploy.clone();
             shop.deploy_services(services(&shop, 3, "site", &keys));
-            assert_eq!(
-                shop.running(),
-                format!("db {server} worker:3"),
-                "{keys} {:?} {:?}",
-                shop.harness.log(),
-                shop.harness.view().stuck
-            );
+            assert_eq!(shop.running(), format!("db {server} worker:3"), "{keys}");
         }
     }
 }
@@ -249,4 +247,21 @@ fn a_retiring_service_gets_no_image_update_and_its_crashes_mark_no_version() {
     let view = shop.harness.view();
     assert!(view.followed_images().is_empty());
     assert!(view.state.watches().iter().all(|(_, watch)| watch.crash_loops.is_empty()));
+}
+
+#[test]
+fn a_successor_answers_for_missing_files_only_if_its_route_has_the_same_settings() {
+    for (route, is_same) in
+        [(json!({"port": 8080}), true), (json!({"port": 80, "timeout": "1s"}), false)]
+    {
+        let mut shop = Shop::deployed(Kind::PreDeploy);
+        shop.deploy_services(services(&shop, 2, "web", &json!({})));
+        shop.end_migration(0);
+        let mut next = services(&shop, 3, "site", &json!({}));
+        next["site"]["x-fizz"]["http"] = json!([route]);
+        shop.deploy_services(next);
+        let view = shop.harness.view();
+        let routes = view.http_routes();
+        assert_eq!(view.is_renamed_route(&routes[0], &routes[1]), is_same, "{route}");
+    }
 }
