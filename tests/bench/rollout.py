@@ -9,7 +9,7 @@ measured time is from the start of the command until ten containers of the new i
 The state is polled every 50 ms: the engine checks the health of a swarm's containers, and Fizz that of its own. Tables:
 
   written     two at a time, start-first, `monitor: 1s`
-  delayed     the same with `delay: 1s`: both pause between groups
+  delayed     the same with `delay: 1s`: both pause between batches
   unwatched   `monitor: 1ms`: neither waits, so only the time of the orchestrators themselves is left
 
 Needs docker.io and busybox-static. The ratios count, as both are slower on a busy machine.

@@ -91,12 +91,18 @@ class History:
             services = entry.get("serves", entry["runs"])
             named |= {(service, version.key) for service in services if service in version.replicas}
             commit = commit_of(entry)
-            if services and commit and self.commits[commit].number != version.number:
+            # After an image update, the commit is still that of the Compose file.
+            is_updated = commit and self.commits[commit].image == "registry" and self.commits[commit].number < version.number
+            if services and commit and self.commits[commit].number != version.number and not is_updated:
                 return f"version {entry['version']} is {describe(version.key)}, but names commit {commit[:7]}"
         return None if named == running else f"these are said to serve: {sorted(named)}, but {self.logbook}"
 
     def find_silent_wait(self, change: Change) -> str | None:
         entry = self.entry(change.number)
+        # A rollback to the containers that still serve has nothing to queue, and only waits to remove the migration.
+        if change.way == "rollback" and entry.get("stage") == "retiring":
+            is_named = any("kill" in words for words in hinted_commands(entry.get("waits_for", "")))
+            return None if is_named else f"{change} waits for {change.behind[0]}, and names no command that ends the wait"
         if entry.get("stage") != "queued" or not entry.get("waits_for") or not entry.get("queued_behind"):
             return f"{change} waits for {change.behind[0]}, and is not listed as queued behind it"
         text = self.fizz.ask("-p", PROJECT, "history").text

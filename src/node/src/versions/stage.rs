@@ -3,7 +3,7 @@
 use fizz_cluster::state::{ContainerRecord, DesiredState, NoticeKind, Stage, Template};
 use fizz_model::{ProjectName, ServiceKey, ServiceName};
 
-use super::progress::{UpdateWait, VersionProgress};
+use super::progress::{UpdateWait, VersionProgress, end_of};
 use crate::NodeView;
 
 /// How far the deployment of a version has come.
@@ -87,7 +87,11 @@ impl NodeView {
             );
             return Some(CurrentStage::new(VersionStage::Replacing, waits_for));
         }
-        Some(CurrentStage::new(VersionStage::Retiring, format!("{service} to be removed")))
+        let waits_for = match progress.earlier().next() {
+            Some(migration) => end_of(&migration.service),
+            None => format!("{service} to be removed"),
+        };
+        Some(CurrentStage::new(VersionStage::Retiring, waits_for))
     }
 
     fn migrating(&self, progress: &VersionProgress<'_>) -> Option<CurrentStage> {

@@ -265,3 +265,16 @@ fn a_successor_answers_for_missing_files_only_if_its_route_has_the_same_settings
         assert_eq!(view.is_renamed_route(&routes[0], &routes[1]), is_same, "{route}");
     }
 }
+
+#[test]
+fn a_rollback_that_drops_a_running_migration_says_how_to_end_it() {
+    let mut shop = renamed(Kind::PreStart, "site", &json!({}));
+    shop.harness.roll_back(None, Some(2)).unwrap();
+    shop.settle();
+    assert!(shop.running().contains("migrate:3"));
+    let stage = shop.harness.view().version_stage(&"shop".parse().unwrap()).unwrap();
+    assert!(stage.waits_for.ends_with("`fizz -p shop kill site-pre_start-0`"), "{stage:?}");
+    shop.harness.exit_container("shop-site-pre_start-0-1", 0);
+    shop.settle();
+    assert_eq!((shop.running().as_str(), shop.stage()), ("db web:2 worker:2", None));
+}
