@@ -23,7 +23,7 @@ services:
       health: {failed_after: 1000}
       primary:
         test: 'if [ -e /data/busy ]; then echo >> /data/busy; exec sleep 9; fi; test -e /data/primary'
-        timeout: 1s
+        timeout: 3s
       http: [{host: db.test, port: 80, tls: false}]
   client:
     image: busybox
