@@ -24,6 +24,8 @@ pub struct RolloutWait {
     first_revisions: Mutex<BTreeMap<String, String>>,
     /// The services that the plan removes.
     removed: BTreeSet<String>,
+    /// The version that the plan leads to.
+    planned_version: u64,
     /// Whether to wait until the rollouts are complete, and not only until the new containers run.
     pub until_complete: bool,
 }
@@ -49,6 +51,7 @@ impl RolloutWait {
         }
         let removed = plan.services.iter().filter(|plan| plan.action == PlannedAction::Remove);
         self.removed.extend(removed.map(|plan| plan.service.clone()));
+        self.planned_version = plan.version + 1;
     }
 
     /// Whether the wait is over. `condition` decides it for services whose rollouts have not failed.
@@ -88,7 +91,7 @@ impl RolloutWait {
         let has_canaries = snapshot.services(filter).any(canaries_are_updated);
         match (has_canaries, other_services.is_empty()) {
             (false, _) => match condition(snapshot, filter) {
-                ConditionStatus::Done => ConditionStatus::waiting_if(self.is_retiring(snapshot)),
+                ConditionStatus::Done => self.check_removals(snapshot),
                 status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
             },
             (true, true) => ConditionStatus::Done,
@@ -96,23 +99,32 @@ impl RolloutWait {
         }
     }
 
-    /// Whether a service that the plan removes still runs, and no person must act before it stops.
-    fn is_retiring(&self, snapshot: &Snapshot) -> bool {
+    /// Waits while a service that the plan removes still runs, unless a person must act before it stops. A newer version may
+    /// have the service again.
+    fn check_removals(&self, snapshot: &Snapshot) -> ConditionStatus {
         let needs_person = snapshot.services.iter().any(|service| {
             let is_held = matches!(service.stage, RolloutStage::Paused | RolloutStage::Canary);
             service.intent == ServiceIntent::Run
                 && (is_held || service.stuck.is_some() || service.failed.is_some())
         });
         let mut containers = snapshot.containers.iter().filter(|it| !it.one_off && is_running(it));
-        self.until_complete
-            && !needs_person
-            && containers.any(|it| self.removed.contains(&it.service))
+        let remaining = containers.find(|it| self.removed.contains(&it.service));
+        match remaining.filter(|_| self.until_complete && !needs_person) {
+            None => ConditionStatus::Done,
+            Some(_) if snapshot.version <= self.planned_version => ConditionStatus::Waiting,
+            Some(container) => ConditionStatus::Failed {
+                service: container.service.clone(),
+                reason: FailureReason::Superseded,
+            },
+        }
     }
 
     /// The status of one service's rollout.
     fn check_service(&self, service: &Service) -> ConditionStatus {
         let failed = |reason| ConditionStatus::Failed { service: service.name.clone(), reason };
         let cause = service.failed.as_ref().map(|change| change.why.clone());
+        // This also records the revision of a service that a user is rolling back.
+        let has_first_revision = self.has_first_revision(service);
         match (&service.stage, cause) {
             (RolloutStage::Paused, cause) => {
                 return failed(FailureReason::Paused { progress: replicas_text(service), cause });
@@ -124,7 +136,7 @@ impl RolloutWait {
             _ => {}
         }
         // An init container is rolled back with its service, which reports the reason.
-        if init::service_of(&service.name).is_none() && !self.has_first_revision(service) {
+        if init::service_of(&service.name).is_none() && !has_first_revision {
             return failed(FailureReason::Superseded);
         }
         let is_incomplete =
@@ -280,6 +292,28 @@ mod tests {
             |revision: &str| service("web-pre_start-0", json!({"revision": revision}));
         assert_eq!(status_of(&waiting, init_container("r2")), ConditionStatus::Done);
         assert_eq!(status_of(&waiting, init_container("r1")), ConditionStatus::Done);
+    }
+
+    #[test]
+    fn the_wait_for_a_rollback_fails_if_a_newer_version_replaces_it() {
+        let waiting = RolloutWait::default();
+        let returning = web(json!({"stage": "returning", "revision": "r0"}));
+        assert_eq!(status_of(&waiting, returning), ConditionStatus::Waiting);
+        let replaced = status_of(&waiting, web(json!({"revision": "r2"})));
+        assert_eq!(replaced, failed(FailureReason::Superseded));
+    }
+
+    #[test]
+    fn the_wait_for_a_removal_ends_if_a_newer_version_keeps_the_service() {
+        let mut waiting = RolloutWait { until_complete: true, ..RolloutWait::default() };
+        waiting.expect_changes(&Plan { version: 4, ..plan_with("remove") });
+        let status_at = |version| {
+            let running = crate::test_documents::container("web", 1, "running", json!({}));
+            let snapshot = Snapshot { version, containers: vec![running], ..snapshot(vec![]) };
+            waiting.check(&snapshot, &ServiceFilter::new(), |_, _| ConditionStatus::Done)
+        };
+        assert_eq!(status_at(5), ConditionStatus::Waiting);
+        assert_eq!(status_at(6), failed(FailureReason::Superseded));
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub struct Snapshot {
     pub taken_at: WallTime,
     /// Whether the project is deployed, which it also is while it is being removed.
     pub deployed: bool,
+    /// The number of the project's current version.
+    pub version: u64,
     /// The project's services.
     pub services: Vec<Service>,
     /// The project's containers, including those that have ended, but not those of dead nodes.
@@ -83,8 +85,17 @@ impl Snapshot {
         let containers = containers::list(client, project, true).await?;
         let (lost, containers) = containers.into_iter().partition(containers::is_lost);
         let deployed = deployment.is_some();
+        let version = deployment.as_ref().map_or(0, |deployment| deployment.version);
         let services = deployment.map(|deployment| deployment.services).unwrap_or_default();
-        Ok(Self { taken_at: now(), deployed, services, containers, lost, ..Self::default() })
+        Ok(Self {
+            taken_at: now(),
+            deployed,
+            version,
+            services,
+            containers,
+            lost,
+            ..Self::default()
+        })
     }
 
     /// The services that a filter selects.
