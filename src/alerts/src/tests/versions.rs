@@ -46,6 +46,7 @@ fn rebuild_image(view: &mut NodeView) {
 fn a_marked_version_is_a_problem_until_it_recovers_or_is_replaced() {
     let recovered = marked_view(ContainerState::Running);
     let alert = version_alert(&recovered, 600).unwrap();
+    assert_eq!(alert.id, "shop/db version 1");
     assert_eq!(alert.title, "shop/db keeps crashing since version 1");
     assert_eq!(alert.hint, "see `fizz history shop --logs 1`, and deploy a fix");
     assert_eq!(version_alert(&recovered, 601), None);

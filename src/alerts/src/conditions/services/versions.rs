@@ -35,8 +35,9 @@ impl Service<'_> {
         };
         let title = format!("keeps crashing since version {version}{commit}");
         let hint = format!("see `fizz history {project} --logs {version}`, and {remedy}");
+        // Each version has its own notification, as each names another commit and another rollback.
         let condition = self
-            .problem(AddedAlertKind::VersionCrashing, "version", &title)
+            .problem(AddedAlertKind::VersionCrashing, &format!("version {version}"), &title)
             .because(&*crash_loop.reason, hint);
         // The loop has already lasted for a while.
         Some(Condition { pending_time: Millis(0), ..condition })
