@@ -15,7 +15,7 @@ pub enum VersionStage {
     Migrating,
     /// Its changed services are rolling out.
     Replacing,
-    /// The services that it drops are being removed.
+    /// The services that it drops are being removed, or only a migration of an earlier version is left.
     Retiring,
 }
 
@@ -78,7 +78,11 @@ impl NodeView {
             let waits_for = format!("{service} to roll out");
             return Some(CurrentStage::new(VersionStage::Replacing, waits_for));
         }
-        let service = retiring.first()?;
+        let Some(service) = retiring.first() else {
+            // A rollback that changes no container still leaves the migration of the version before it to end.
+            let migration = progress.earlier().next()?;
+            return Some(CurrentStage::new(VersionStage::Retiring, end_of(&migration.service)));
+        };
         if let Some(successor) = progress.unfinished_successor()
             && progress.record(service).is_some_and(|it| it.desired_state == DesiredState::Run)
         {

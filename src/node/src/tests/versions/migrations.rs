@@ -7,7 +7,7 @@ use crate::{RolloutVerb, ServiceVerb, VersionStage};
 
 const MIGRATING: &str = "db migrate:2 web:1 worker:1";
 
-fn migrating(kind: Kind) -> Shop {
+pub(super) fn migrating(kind: Kind) -> Shop {
     let mut shop = Shop::deployed(kind);
     shop.deploy(2);
     assert_eq!((shop.running().as_str(), shop.stage()), (MIGRATING, Some(VersionStage::Migrating)));

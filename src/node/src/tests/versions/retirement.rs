@@ -267,6 +267,21 @@ fn a_successor_answers_for_missing_files_only_if_its_route_has_the_same_settings
 }
 
 #[test]
+fn a_version_is_not_deployed_while_an_earlier_migration_runs() {
+    for kind in super::KINDS {
+        let mut shop = super::migrations::migrating(kind);
+        super::rollbacks::roll_back_without_migrations(&mut shop);
+        shop.settle();
+        assert!(shop.running().contains("migrate:2"), "{kind:?}");
+        let stage = shop.harness.view().version_stage(&"shop".parse().unwrap());
+        assert!(
+            stage.as_ref().is_some_and(|it| it.waits_for.contains(" kill ")),
+            "{kind:?}: {stage:?}"
+        );
+    }
+}
+
+#[test]
 fn a_rollback_that_drops_a_running_migration_says_how_to_end_it() {
     let mut shop = renamed(Kind::PreStart, "site", &json!({}));
     shop.harness.roll_back(None, Some(2)).unwrap();
