@@ -54,7 +54,7 @@ class Logbook:
         # The releases that the operator has deployed, and the versions that were replaced while they were queued.
         self.deployed: set[int] = set()
         self.skipped: set[Key] = set()
-        # The services that have run since the blog was last at rest.
+        # The services that have run since the blog was last at rest, unless a version has removed them.
         self.services: set[str] = set()
         # Whether nothing but a deployment whose migration has not completed could start or stop a server.
         self.is_frozen = False

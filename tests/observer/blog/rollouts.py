@@ -53,7 +53,11 @@ class Rollouts:
     def announce(self, version: Version) -> None:
         """Precedes anything that lets Fizz find a new version."""
         self.logbook.deployed.add(version.number)
-        self.logbook.is_frozen |= self.is_at_rest
+        servers = self.logbook.living(*SERVERS)
+        # After a failed version, a replica that the one before it has replaced may still be on its way out.
+        self.logbook.is_frozen |= self.is_at_rest and sum(it.role == "web" for it in servers) == WEBS
+        if self.last:
+            self.logbook.services &= {*self.last.version.replicas, *(it.service for it in servers)}
 
     def begin(self, way: str, version: Version, known: int, *words: object, stdin: str = "") -> Change:
         """Runs a command, and returns once all nodes have a version for it that is newer than the one `known` before."""
