@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from recipe import archive, recovery, targets
+from recipe.backups import start_of_retention
 from recipe.problems import Problem
 
 
@@ -89,3 +90,21 @@ class Targets(unittest.TestCase):
             (archive.Unavailable("timeout"), []),
         ):
             self.assertEqual([it.end for it in recovery.alternatives(others, backup(300), error)], expected)
+
+
+class Retention(unittest.TestCase):
+    DAY = 24 * 3600
+
+    def start(self, days, now):
+        """The first day that stays restorable, after a backup at noon of each of these days."""
+        found = [history("a", [day * self.DAY + self.DAY // 2 for day in days], 0)]
+        return start_of_retention(found, now * self.DAY + self.DAY - 1) / self.DAY
+
+    def test_the_whole_period_stays(self):
+        self.assertEqual(self.start(range(100, 131), 130), 115)
+        self.assertEqual(self.start(range(120, 131), 130), 0)
+
+    def test_a_clock_that_jumps_expires_nothing_of_the_period(self):
+        self.assertEqual(self.start([*range(100, 131), 495], 495), 116)
+        self.assertEqual(self.start([*range(100, 131), 5], 5), 0)
+        self.assertEqual(self.start([*range(100, 131), 495], 130), 115)

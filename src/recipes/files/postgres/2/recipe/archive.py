@@ -23,6 +23,7 @@ CONFIG = Path(os.environ["PGBACKREST_CONFIG"])
 HISTORY_KEY = "/recipe/history"
 HISTORY_NAME = re.compile(r"\d{8}-\d{6}")
 QUERY_SECONDS = 45
+AHEAD_SECONDS_MAX = 3600
 # The statuses of `pgbackrest info` for a stanza that was read: complete, absent, without a backup, and without its files.
 READABLE_STATUSES = (0, 1, 2, 3)
 TURNED_OFF = "none"
@@ -77,13 +78,19 @@ class History:
         if not self.backups or not self.last_segment:
             return None
         files = list_files(f"{self.wal_folder}/{self.last_segment[:16]}", f"--filter=^{self.last_segment}-")
-        return max([self.backups[-1].end, *(int(file["time"]) for file in files.values())])
+        times = [self.backups[-1].end, *(int(file["time"]) for file in files.values())]
+        return max(times[1:] if times[1:] and is_in_future(times[0]) else times)
 
     def archived_among(self, names: list[str]) -> set[str]:
         """pgBackRest groups segments by the beginning of their names, and appends a checksum."""
         folders = {self.wal_folder if "." in name else f"{self.wal_folder}/{name[:16]}" for name in names}
         files = [file for folder in folders for file in list_files(folder) if not file.endswith(".tmp")]
         return {file.partition("-")[0] for file in files} & set(names)
+
+
+def is_in_future(seconds: int) -> bool:
+    """Whether a clock must be wrong, or have been wrong, for this time to be recorded."""
+    return seconds > time.time() + AHEAD_SECONDS_MAX
 
 
 def is_configured() -> bool:

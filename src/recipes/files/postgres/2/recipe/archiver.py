@@ -72,7 +72,7 @@ class Archiver:
             return
         histories = findings.histories()
         name = archive.current_history(self.generation)
-        if not name or has_returned_to(name, histories):
+        if not name or has_returned_to(name, histories) or has_future_backup(name, histories):
             check_that_archive_is_ours(self.generation, histories)
             begin_history(self.generation, histories)
             histories = findings.histories()
@@ -195,6 +195,11 @@ def has_returned_to(name: str, histories: list[History]) -> bool:
     with postgres.connect() as session:
         started = session.value("SELECT pg_postmaster_start_time()").timestamp()
     return all((history.end() or time_of(history.name).timestamp()) < started for history in later)
+
+
+def has_future_backup(name: str, histories: list[History]) -> bool:
+    """pgBackRest makes no backup until the time of the last one has passed, so such a history can't go on."""
+    return any(it.name == name and it.backups and archive.is_in_future(it.backups[-1].end) for it in histories)
 
 
 def check_backup_age(history: History) -> None:

@@ -2,6 +2,7 @@
 
 import fcntl
 import json
+import math
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -56,7 +57,8 @@ def last_full_backup(history: History) -> int:
 
 def has_damage_since_full_backup(history: History) -> bool:
     newest_is_limited = bool(history.backups) and history.backups[-1].limit is not None
-    return newest_is_limited or last_full_backup(history) <= findings.verification().found_damage
+    found = findings.verification().found_damage
+    return newest_is_limited or (last_full_backup(history) <= found and not archive.is_in_future(found))
 
 
 def needs_full_backup(history: History) -> bool:
@@ -95,12 +97,21 @@ def may_expire(history: History) -> bool:
     return True
 
 
+def start_of_retention(histories: list[History], now: float) -> float:
+    """Only days with a backup count, so a clock that jumps ahead expires nothing."""
+    days = sorted({backup.end // DAY_SECONDS for history in histories for backup in history.backups if backup.end <= now})
+    # Neither today nor the day before a jump is complete.
+    counted = archive.retention_days() + 2
+    return days[-counted] * DAY_SECONDS if len(days) >= counted else 0
+
+
 def delete_expired(own: History, histories: list[History]) -> None:
     """Trims the own history, and deletes those that were replaced before the period that must be restorable."""
     if not may_expire(own):
         return
-    archive.change(own.name, "expire", seconds=None)
-    oldest = time.time() - archive.retention_days() * DAY_SECONDS
+    oldest = start_of_retention(histories, time.time())
+    days = math.ceil((time.time() - oldest) / DAY_SECONDS)
+    archive.change(own.name, "expire", f"--repo1-retention-full={days}", seconds=None)
     old_enough = [it.name for it in histories if it.name <= own.name and it.backups and it.backups[0].end < oldest]
     for history in histories:
         if old_enough and history.name < old_enough[-1] and (history.end() or 0) < oldest:

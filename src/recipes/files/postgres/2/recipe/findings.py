@@ -51,7 +51,7 @@ class Check:
     def check_attempts(self, days: int, subject: str, command: str) -> None:
         if days and self.failure and not self.may_be_transient:
             raise Problem(f"the {subject} has failed, and `fizz exec db dbctl {command}` repeats it: {self.failure}")
-        if days and has_passed(max(self.since, self.succeeded), days * DAY_SECONDS + DELAY_SECONDS_MAX):
+        if days and has_passed(self.succeeded or self.since, days * DAY_SECONDS + DELAY_SECONDS_MAX):
             raise Problem(f"the {subject} is overdue; run `fizz exec db dbctl {command}`")
 
 
