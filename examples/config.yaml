@@ -18,7 +18,8 @@ cluster:
   # The cluster's name. It is set on the first start with a new data_dir and can't be changed later.
   # --cluster-name, FIZZ_CLUSTER_NAME
   name: fizz
-  # The address and port (TCP and UDP) on which the node listens for other nodes.
+  # The address and port (TCP and UDP) on which the node listens for other nodes. `0.0.0.0` includes IPv6 if a
+  # member is reached over it.
   # --cluster-listen, FIZZ_CLUSTER_LISTEN
   listen: 0.0.0.0:7780
   # The address that other nodes connect to, if it differs from the node's own, for example behind a router that
@@ -79,8 +80,8 @@ network:
   # The UDP port for container traffic between nodes.
   # --network-port, FIZZ_NETWORK_PORT
   port: 7781
-  # The MTU of container networks, at least 1280 bytes. Lower it on all nodes if a link between them silently drops
-  # large packets; `fizz doctor` reports the value to use. Default: the MTU of the machine's default route minus 80 for
+  # The MTU of container networks, at least 1280 bytes. If a link between the nodes silently drops large
+  # packets, they lower the MTU of the mesh by themselves. Default: the MTU of the machine's default route minus 80 for
   # WireGuard.
   # --network-mtu, FIZZ_NETWORK_MTU
   #mtu: 1420

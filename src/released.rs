@@ -127,11 +127,11 @@ pub mod daemon {
     }
 
     pub mod stream {
+        pub use fizz_compat::daemon::stream::{Preamble, Purpose, accept, connect};
         pub use fizz_daemon::stream::{
             AcceptError, Credential, DialError, DialProblem, FRAME_BYTES_MAX, HANDSHAKE_TIMEOUT,
-            HANDSHAKES_MAX, MessageError, Peer, Preamble, PreambleError, Purpose, Refusal,
-            SecureStream, WIRE_VERSION, accept, connect, read_message, reject_as_busy,
-            write_message,
+            HANDSHAKES_MAX, MessageError, Peer, PreambleError, Refusal, SecureStream, WIRE_VERSION,
+            read_message, reject_as_busy, write_message,
         };
     }
 
@@ -176,11 +176,11 @@ pub mod gossip {
     pub use fizz_cluster::gossip::{
         AckPayload, AuthorizedSender, BroadcastPayload, BroadcastRange as RelayRange, BucketDigest,
         BucketVersions, Clock, ClusterHash, ClusterSecret, Epoch, FAN_OUT, Fetched, JoinRequest,
-        JoinResponse, Key, Keyring, Output, PACKET_BYTES_MAX, Packet, PacketError, PacketOpener,
-        PacketSealer, REDUNDANCY, RejectReason, Role, SEAL_BYTES, SyncRequest, TOKEN_FIELDS_BYTES,
-        Token, TokenFields, Welcome, broadcast_targets as relay_targets, fragment, psk_for,
+        JoinResponse, Key, Keyring, PACKET_BYTES_MAX, PacketError, PacketOpener, PacketSealer,
+        REDUNDANCY, RejectReason, Role, SEAL_BYTES, SyncRequest, TOKEN_FIELDS_BYTES, Token,
+        TokenFields, Welcome, broadcast_targets as relay_targets, fragment, psk_for,
     };
-    pub use fizz_compat::gossip::{Gossip, Input, SyncResponse, SyncStep};
+    pub use fizz_compat::gossip::{Gossip, Input, Output, Packet, SyncResponse, SyncStep};
 }
 
 pub mod health {

@@ -53,6 +53,10 @@ mod missing_replicas;
 mod network;
 #[path = "sim/workload.rs"]
 mod workload;
+#[path = "sim/reconnects.rs"]
+mod reconnects;
+#[path = "sim/time_passes.rs"]
+mod time_passes;
 #[path = "sim/regressions.rs"]
 mod regressions;
 #[path = "sim/replica_data.rs"]
@@ -104,8 +108,8 @@ const SEEDS: &[u64] = &[
     68, 70, 71, 75, 76,
 ];
 
-/// The same for scenarios with deployments. Each takes as long as ten of the others. They cover every fault twice.
-const WORKLOAD_SEEDS: &[u64] = &[7, 10, 14, 18, 19, 21, 23, 26, 27, 29, 77];
+/// The same for scenarios with deployments. Each takes as long as ten of the others. They cover every fault.
+const WORKLOAD_SEEDS: &[u64] = &[4, 5, 7, 10, 14, 18, 19, 21, 23, 26, 27, 29, 77];
 
 /// Any set of this number of seeds covers every fault.
 const SEEDS_FOR_ALL_FAULTS: usize = 100;
@@ -258,6 +262,28 @@ fn secrets_survive_rotations_on_both_sides_of_a_partition_and_a_removed_node_ope
     let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
     std::io::stderr().write_all(report.as_bytes()).unwrap();
     assert_eq!(failed, Vec::<String>::new());
+}
+
+/// The seeds of a short run of the scenario with faults that last.
+const TIME_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 9, 11];
+
+#[test]
+fn a_member_returns_by_itself_however_much_time_has_passed() {
+    let seeds = seeds("FIZZ_SIM_TIME_SEEDS", TIME_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) = run_seeds(&seeds, log, "time_has_passed", |seed, log| {
+        run_scenario(3 + Random::new(!seed).below(3), seed, log, Simulation::run_time_passes)
+    });
+    let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
+    std::io::stderr().write_all(report.as_bytes()).unwrap();
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, TIME_SEEDS) {
+        assert_eq!(
+            counters.missing(time_passes::REQUIRED),
+            Vec::<&str>::new(),
+            "these never happened"
+        );
+    }
 }
 
 /// The seeds of a short run of the scenario with a floating address.

@@ -311,6 +311,8 @@ impl SimulatedNode {
             | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
             | Effect::RotateKey
+            | Effect::Reconnect(_)
+            | Effect::RestartAbove(_)
             | Effect::PrefetchImage(_)
             | Effect::ProbePrimary { .. }
             | Effect::FetchLockKey(_)

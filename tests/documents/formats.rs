@@ -41,7 +41,7 @@ fn the_protocol_page_has_the_version_of_every_format() {
     for format in &formats {
         assert_eq!(format.documented_version, format.version_in_code, "{}", format.name);
     }
-    assert_eq!(formats.len(), 18, "formats");
+    assert_eq!(formats.len(), 19, "formats");
 }
 
 /// Messages name the release that a feature needs, such as 0.6, so all builds of a release must read the same formats.

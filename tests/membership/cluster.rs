@@ -223,6 +223,7 @@ impl Cluster {
             Packet::Compare { .. }
             | Packet::CompareReply { .. }
             | Packet::Writes { .. }
+            | Packet::Time { .. }
             | Packet::UseStream { .. } => unreachable!("these nodes have no replicated state"),
         }
     }

@@ -134,7 +134,7 @@ impl Simulation {
     }
 
     /// Logs each node's view of the others, to find the cause of a failure.
-    fn log_nodes(&self) {
+    pub(crate) fn log_nodes(&self) {
         for machine in &self.machines {
             let Some(view) = machine.run.as_ref().map(|run| run.node.view()) else { continue };
             let name = |id: &NodeId| {
@@ -275,7 +275,7 @@ impl Simulation {
     }
 
     /// The first reason why the members do not agree yet.
-    fn first_disagreement(&self) -> Option<String> {
+    pub(crate) fn first_disagreement(&self) -> Option<String> {
         let members: Vec<_> = self.machines.iter().filter(|machine| machine.is_member()).collect();
         if self
             .machines

@@ -5,7 +5,7 @@ use fizz_cluster::{
     gossip::{Epoch, Key},
     state::{Change, SealedSecret, SecretPath, Write},
 };
-use fizz_model::NodeState;
+use fizz_model::{NodeId, NodeState};
 use fizz_node::{Effect, Event, Request};
 use fizz_testing::{MILLI, Micros};
 
@@ -182,13 +182,12 @@ impl Simulation {
                 }
             }
             Effect::Fetch(fetch) => self.fetch(index, run_id, fetch),
+            Effect::Reconnect(attempt) => self.reconnect(index, run_id, attempt),
+            Effect::RestartAbove(incarnation) => self.restart_above(index, incarnation),
             Effect::UnwrapKey(epoch, sealed) => self.unwrap_key(index, run_id, epoch, &sealed),
             Effect::WrapKey(epoch, node, _) => {
                 self.counters.count("keys wrapped later");
-                let key = self.machines[index].disk.keys.get(epoch).map(|key| key.to_vec());
-                let sealed = SealedSecret { ciphertext: key.unwrap(), fingerprint: [0; 16] };
-                let path = SecretPath::ClusterKey(epoch.0, node);
-                self.send_request(index, Request::PutSecret(path, Some(sealed)), Purpose::Other);
+                self.wrap_key(index, epoch, node, Purpose::Other);
             }
             Effect::RotateKey => {
                 self.counters.count("rotations of a key that a removed node has");
@@ -241,6 +240,14 @@ impl Simulation {
             let event = SimEvent::DeliverDatagram { from, to, datagram: copy.datagram, kind };
             self.queue.schedule(self.queue.now + copy.delay, event);
         }
+    }
+
+    /// Has a member store a copy of a key of the cluster for a node.
+    pub(crate) fn wrap_key(&mut self, index: usize, epoch: Epoch, node: NodeId, purpose: Purpose) {
+        let key = self.machines[index].disk.keys.get(epoch).map(|key| key.to_vec());
+        let sealed = SealedSecret { ciphertext: key.unwrap(), fingerprint: [0; 16] };
+        let path = SecretPath::ClusterKey(epoch.0, node);
+        self.send_request(index, Request::PutSecret(path, Some(sealed)), purpose);
     }
 
     /// Unwraps a key of the cluster for a node.

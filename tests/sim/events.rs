@@ -2,7 +2,7 @@
 
 use fizz_cluster::state::WriterId;
 use fizz_model::SecretsLockId;
-use fizz_node::{Event, Fetch};
+use fizz_node::{Event, Fetch, Reconnect};
 
 use crate::{machine::Disk, slow_runtime::RuntimeOperation};
 
@@ -26,6 +26,8 @@ pub(crate) enum SimEvent {
     },
     /// A member gets a request for its state.
     ServeFetch { client: usize, run_id: u64, stream: u64, server: usize, fetch: Box<Fetch> },
+    /// A member gets the request of one that tries to reconnect.
+    ServeReconnect { client: usize, run_id: u64, server: usize, attempt: Box<Reconnect> },
     /// A stream has been idle for too long.
     StreamTimeout { client: usize, run_id: u64, stream: u64 },
     /// An introducer gets a request to join.
@@ -79,7 +81,7 @@ pub(crate) fn handling_machine(event: &SimEvent) -> Option<usize> {
         SimEvent::DeliverDatagram { to, .. } => Some(*to),
         SimEvent::WakeNode(index, _) | SimEvent::FinishCommit(index, _) | SimEvent::DeliverEvent(index, ..) | SimEvent::FetchLockKey(index, ..) => Some(*index),
         SimEvent::DeliverStreamEvent { client, .. } | SimEvent::StreamTimeout { client, .. } => Some(*client),
-        SimEvent::ServeFetch { server, .. } => Some(*server),
+        SimEvent::ServeFetch { server, .. } | SimEvent::ServeReconnect { server, .. } => Some(*server),
         SimEvent::RequestJoin { introducer, .. } => Some(*introducer),
         SimEvent::JoinTimeout(..)
         | SimEvent::FinishJoin(..)

@@ -76,6 +76,16 @@ impl Simulation {
                     self.break_stream(client, run_id, stream);
                 }
             }
+            Purpose::Reconnect { client, run_id, lockout } => {
+                let lockout = if let Ok(Response::LockedOut(found)) = response {
+                    Some(found)
+                } else {
+                    lockout
+                };
+                if let Some(lockout) = lockout.filter(|_| is_ok) {
+                    self.end_lockout(client, run_id, index, lockout);
+                }
+            }
             Purpose::Admit { newcomer, writer } => {
                 if is_ok {
                     self.send_initial_state(newcomer, writer, index);
@@ -189,6 +199,7 @@ impl Simulation {
             return;
         }
         self.history.lossy_writers.insert(machine.disk.state().writer_id());
+        self.history.lossy_writers.extend(machine.earlier_writers.drain(..));
         machine.run = None;
         machine.disk = Disk::new(writer, machine.disk.keys.clone());
         machine.backup = None;

@@ -77,8 +77,10 @@ pub(crate) struct Machine {
     pub(crate) backlog: VecDeque<SimEvent>,
     /// The newest encoding version that its release reads.
     pub(crate) encoding_max: EncodingVersion,
-    /// The incarnation of the last run. Restoring a backup does not reset it.
-    incarnation: u32,
+    /// The incarnation of the last run. Restoring a backup does not reset it, but restoring a snapshot does.
+    pub(crate) incarnation: u32,
+    /// The writer ids with which it has started.
+    pub(crate) earlier_writers: Vec<WriterId>,
 }
 
 /// The durable data of a machine.
@@ -248,6 +250,7 @@ impl Machine {
             paused_until: 0,
             backlog: VecDeque::new(),
             incarnation: 0,
+            earlier_writers: vec![],
         }
     }
 
@@ -266,6 +269,7 @@ impl Machine {
         let seconds = u32::try_from(time.wall.0 / 1000).unwrap();
         self.incarnation = seconds.max(self.incarnation + 1);
         let state = self.disk.state_for_release(self.encoding_max);
+        self.earlier_writers.push(state.writer_id());
         let view = Arc::new(state.clone());
         let checked_vector = state.version_vector().clone();
         let node = Node::new(self.id, self.node_record(time), state, seed);

@@ -55,6 +55,8 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
         | Effect::ReattachOverlay { .. }
         | Effect::WrapKey(..)
         | Effect::RotateKey
+        | Effect::Reconnect(_)
+        | Effect::RestartAbove(_)
         | Effect::PrefetchImage(_)
         | Effect::ProbePrimary { .. }
         | Effect::FetchLockKey(_)

@@ -354,12 +354,6 @@ impl Simulation {
             return None;
         }
         let epoch = newest.next_with_root(&Key::new(key));
-        // Members keep a limited number of keys. A member that has only older ones would be disconnected.
-        let members = run.view.nodes().iter().filter(|(id, _)| !run.view.has_left(**id));
-        let oldest = members.map(|(_, record)| record.key_epoch).min()?;
-        if Epoch(oldest).number() + 6 < epoch.number() {
-            return None;
-        }
         let others = run.view.nodes().iter().map(|(id, _)| *id);
         let others = others
             .filter(|id| Some(*id) != removed && *id != machine.id && !run.view.has_left(*id));
@@ -427,6 +421,7 @@ impl Simulation {
             }
         }
         self.history.lossy_writers.insert(self.machines[index].disk.state().writer_id());
+        self.history.lossy_writers.extend(&self.machines[index].earlier_writers);
         let machine = &mut self.machines[index];
         if let Some(mut backup) = machine.backup.clone() {
             self.history.lossy_writers.insert(backup.state().writer_id());

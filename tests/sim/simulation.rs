@@ -204,6 +204,9 @@ impl Simulation {
             SimEvent::ServeFetch { client, run_id, stream, server, fetch } => {
                 self.serve_fetch(client, run_id, stream, server, &fetch);
             }
+            SimEvent::ServeReconnect { client, run_id, server, attempt } => {
+                self.serve_reconnect(client, run_id, server, *attempt);
+            }
             SimEvent::StreamTimeout { client, run_id, stream } => {
                 self.break_stream(client, run_id, stream)
             }
@@ -238,7 +241,7 @@ impl Simulation {
     fn wake_node(&mut self, index: usize, run_id: u64) {
         let now = self.queue.now;
         let Some(run) = self.machines[index].run.as_mut() else { return };
-        if run.id == run_id && run.wake_at == now {
+        if run.id == run_id && run.wake_at <= now {
             run.wake_at = Micros::MAX;
             self.handle_node_event(index, Event::Tick);
         }

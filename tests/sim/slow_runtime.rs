@@ -78,6 +78,8 @@ impl Simulation {
             | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
             | Effect::RotateKey
+            | Effect::Reconnect(_)
+            | Effect::RestartAbove(_)
             | Effect::PrefetchImage(_)
             | Effect::ProbePrimary { .. }
             | Effect::FetchLockKey(_)

@@ -123,6 +123,8 @@ impl Simulation {
         let Some(server_run) = &self.machines[server].run else { return };
         let (state, server_run_id) = (server_run.view.clone(), server_run.id);
         let is_full = is_rejoining || !state.can_send_delta(seen);
+        let nothing = VersionVector::default();
+        let seen = if is_full { &nothing } else { seen };
         let from = self.machines[server].id;
         let (encoding_version, client_encoding) = (
             state.encoding_version_for(self.machines[client].id),

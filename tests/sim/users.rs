@@ -22,6 +22,8 @@ pub(crate) enum Purpose {
         stream: u64,
         seen: Arc<fizz_cluster::state::VersionVector>,
     },
+    /// A member tries to reconnect. `lockout` is what it still needs, once that is known.
+    Reconnect { client: usize, run_id: u64, lockout: Option<fizz_node::Lockout> },
     /// A joining node is admitted.
     Admit { newcomer: usize, writer: WriterId },
     /// A member is removed from the cluster. `leaves`: whether it leaves by itself.

@@ -16,6 +16,8 @@ use fizz_model::{
 use fizz_node::{BaseView, HealthCheckResult};
 use fizz_wire::Gateway;
 
+use crate::expiry::Expiry;
+
 /// The period whose requests are judged.
 pub(crate) const REQUEST_WINDOW: Millis = Millis::from_secs(60);
 
@@ -49,6 +51,8 @@ pub struct Evidence {
     pub(crate) gateway: Option<Gateway>,
     pub(crate) tasks: BTreeMap<&'static str, TaskState>,
     pub(crate) failures: Vec<Failure>,
+    pub(crate) disk_stall: Option<Millis>,
+    pub(crate) expiries: Vec<Expiry>,
     pub(crate) monitors: BTreeMap<ContainerId, MonitorFailures>,
     pub(crate) image_mismatches: BTreeMap<ContainerId, ImageMismatch>,
 }
@@ -286,6 +290,16 @@ impl Evidence {
     /// Records the states of the daemon's background tasks.
     pub fn record_tasks(&mut self, tasks: BTreeMap<&'static str, TaskState>) {
         self.tasks = tasks;
+    }
+
+    /// Records the credentials whose end [is a problem](Expiry::is_problem).
+    pub fn record_expiries(&mut self, expiries: Vec<Expiry>) {
+        self.expiries = expiries;
+    }
+
+    /// Records for how long the disk of the data directory has not finished a write, if that is too long.
+    pub fn record_disk_stall(&mut self, stall: Option<Millis>) {
+        self.disk_stall = stall;
     }
 
     /// Records all failures of this node's last examination.

@@ -15,6 +15,7 @@ mod conditions;
 mod destination;
 mod email;
 mod evidence;
+mod expiry;
 mod outbox;
 mod silence;
 mod subject;
@@ -33,6 +34,7 @@ pub use evidence::{
     Evidence, ImageMismatch, PROXY_LISTENER, PortState, RequestCounts, Run, Server, TakenPort,
     servers,
 };
+pub use expiry::{ExpiringCredential, Expiry};
 pub use outbox::{Message, Outbox, Undelivered};
 pub use silence::{EVERYTHING, covers};
 pub use subject::SubjectPrefix;

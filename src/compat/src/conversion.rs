@@ -82,6 +82,7 @@ macro_rules! released_enum {
             type Inner = $module::$Name;
 
             fn into_inner(self) -> Self::Inner {
+                #[allow(unused_imports, reason = "an enum may have no fields")]
                 use $crate::conversion::field_into_inner;
                 match self {$(
                     Self::$Variant $(($($item),*))? $({ $($field),* })? => $module::$Name::$Variant
@@ -92,6 +93,7 @@ macro_rules! released_enum {
 
             #[allow(unreachable_patterns, clippy::wildcard_enum_match_arm, reason = "a newer variant has no released form")]
             fn from_inner(inner: Self::Inner) -> Option<Self> {
+                #[allow(unused_imports, reason = "an enum may have no fields")]
                 use $crate::conversion::field_from_inner;
                 match inner {
                     $($module::$Name::$Variant $(($($item),*))? $({ $($field),* })? => Some(Self::$Variant

@@ -83,6 +83,8 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
     fizz_doctor::examine(&fizz_doctor::Facts {
         ports: facts.ports,
         peers: facts.peers,
+        unexamined_peers: vec![],
+        disk_stall: None,
         mtu: facts.mtu,
         wireguard: facts.wireguard,
         bpf: facts.bpf,

@@ -1,25 +1,81 @@
-//! The items of `fizz::gossip` that name writes.
+//! The items of `fizz::gossip` that name writes, packets or outputs.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_cluster::{
-    gossip::{self as inner, Fetched, Output, Packet},
+    gossip::{
+        self as inner, AckPayload, BroadcastPayload, BroadcastRange, BucketDigest, BucketVersions,
+        Fetched, PacketError,
+    },
     state::{
-        ClusterState, CodecError, Digest, Inventory, UnreadableWrites, VersionVector,
+        ClusterState, CodecError, Digest, Inventory, StateUpdate, UnreadableWrites, VersionVector,
+        WriterId,
         released::{Write, split_writes},
     },
-    swim::{self, Incarnation, Swim},
+    swim::{self, Incarnation, Message, Swim},
 };
-use fizz_model::{MonotonicTime, NodeId, Now};
+use fizz_model::{MonotonicTime, NodeId, NodeState, Now};
 use serde::{Deserialize, Serialize};
 
 use crate::conversion::{Released, released_enum};
 
 released_enum! {
+    /// A packet between two members.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub enum Packet from inner {
+        Swim(message: Message, ack_payload: Option<AckPayload>),
+        Broadcast(range: BroadcastRange, payload: BroadcastPayload),
+        Compare { number: u16, restarted_writer: Option<WriterId>, short_digests: Vec<(u8, BucketDigest)> },
+        CompareReply { number: u16, versions: BucketVersions, needs_stream: bool, last_seen_of_receiver: u64 },
+        Writes { number: u16, to_initiator: bool, index: u16, packet_count: u16, versions: Option<BucketVersions>, writes: Vec<Vec<u8>> },
+        UseStream { number: u16 },
+    }
+}
+
+impl Packet {
+    pub fn encode(&self) -> Result<Vec<u8>, PacketError> {
+        self.clone().into_inner().encode()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, PacketError> {
+        Self::from_inner(inner::Packet::decode(bytes)?)
+            .ok_or_else(|| PacketError::Damaged("a packet of a newer kind".to_owned()))
+    }
+
+    #[must_use]
+    pub fn without_writes(self) -> Self {
+        Self::from_inner(self.clone().into_inner().without_writes()).unwrap_or(self)
+    }
+
+    #[must_use]
+    pub fn trusted_part_under_old_key(self, sender: NodeId) -> Self {
+        Self::from_inner(self.clone().into_inner().trusted_part_under_old_key(sender))
+            .unwrap_or(self)
+    }
+}
+
+released_enum! {
+    /// An action or notification of the gossip.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum Output from inner {
+        Send(receiver: NodeId, packet: Packet as converted),
+        SendAfterPersist(receiver: NodeId, packet: Packet as converted),
+        StateChanged(update: StateUpdate),
+        MemberChanged(member: NodeId, state: NodeState),
+        Fetch(from: NodeId),
+        RestoredFromBackup,
+        Rejoin(through: NodeId),
+        StateMatchesPeer,
+        ReceivedAllFrom(peer: NodeId),
+        InitialSyncDone,
+    }
+}
+
+released_enum! {
     /// An event for the gossip.
     #[derive(Clone, Debug)]
     pub enum Input from inner {
-        Packet(sender: NodeId, packet: Packet),
+        Packet(sender: NodeId, packet: Packet as converted),
         Wrote(writes: Vec<Write> as converted),
         MembersChanged(nodes: BTreeSet<NodeId>),
         Fetched(sender: NodeId, writes: Vec<Write> as converted),
@@ -49,7 +105,8 @@ impl Gossip {
     }
 
     pub fn handle(&mut self, input: Input, state: &mut Arc<ClusterState>, now: Now) -> Vec<Output> {
-        self.0.handle(input.into_inner(), state, now)
+        let outputs = self.0.handle(input.into_inner(), state, now);
+        outputs.into_iter().filter_map(Output::from_inner).collect()
     }
 
     #[must_use]

@@ -40,7 +40,7 @@ use crate::{
     services::Services,
     shared_vault::SharedVault,
     tasks::Tasks,
-    upgrade,
+    timekeeping, upgrade,
 };
 
 /// The capacity of the node's queues of requests and of events.
@@ -264,7 +264,8 @@ fn create_node(
         startup_record,
         state.with_encoding_version_max(encoding_version_max),
         OsRng.next_u64(),
-    );
+    )
+    .with_proven_time(timekeeping::load(&config.data_dir, now));
     if has_rebooted(config) {
         node = node.after_reboot();
         alert_memory.note_reboot(now.wall);

@@ -8,7 +8,7 @@
 //! while all workers are busy, and an idle node wakes only one thread for each.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     io,
     net::SocketAddr,
     sync::Arc,
@@ -39,6 +39,7 @@ use crate::{
     },
     host::{priority, systemd},
     persistence::commits::{Commits, FailedWrite},
+    stall,
     view_schedule::{ViewSchedule, ViewUpdate},
 };
 
@@ -100,6 +101,18 @@ pub(super) enum DeferredAction {
     Effect(Effect),
 }
 
+impl DeferredAction {
+    /// Whether it is carried out during a [stall], although the writes before it are not durable. If a user's change is among these
+    /// writes, nothing may follow from it yet, and the node only stops containers, as it must when it is cut off.
+    fn is_urgent(&self, has_user_change: bool) -> bool {
+        match self {
+            Self::Effect(Effect::Stop { .. }) => true,
+            Self::Effect(Effect::Reply(..) | Effect::Send { .. } | Effect::LeftCluster) => false,
+            Self::Effect(_) | Self::PublishView(_) | Self::RefreshView(_) => !has_user_change,
+        }
+    }
+}
+
 /// Why the loop ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum StopReason {
@@ -118,6 +131,8 @@ pub(super) enum StopReason {
 struct PendingReplies {
     last_id: u64,
     senders: BTreeMap<RequestId, oneshot::Sender<Result<Response, Refusal>>>,
+    /// Those of them that are users' changes.
+    user_changes: BTreeSet<RequestId>,
     /// Removals that wait for an attempt to write, during an outage of the disk.
     removals: Vec<PendingRequest>,
 }
@@ -131,6 +146,12 @@ impl PendingReplies {
         pending: PendingRequest,
         commits: &mut Commits<DeferredAction>,
     ) -> Option<Event> {
+        if pending.request.is_mutation()
+            && let Some(stall) = commits.stall()
+        {
+            refuse(pending, &stall::describe(stall).into());
+            return None;
+        }
         let is_removal = pending.request.is_removal();
         if is_removal && commits.outage_reason().is_some() && self.removals.len() < BATCH_MAX {
             commits.retry_for_removal();
@@ -147,7 +168,19 @@ impl PendingReplies {
         self.last_id += 1;
         let id = RequestId(self.last_id);
         self.senders.insert(id, pending.reply);
+        if pending.request.is_user_change() {
+            self.user_changes.insert(id);
+        }
         Some(Event::Requested(id, pending.request))
+    }
+
+    fn answer(&mut self, id: RequestId, answer: Result<Response, Refusal>) {
+        self.user_changes.remove(&id);
+        match self.senders.remove(&id) {
+            // The client may have disconnected.
+            Some(reply) => drop(reply.send(answer)),
+            None => error!(request = id.0, "got a reply to an unknown request"),
+        }
     }
 
     /// Takes the removals that waited for another attempt to write. If it succeeded, returns their events; otherwise
@@ -301,18 +334,24 @@ impl EventLoop {
         let event_count = batch.len();
         let mut update = ViewUpdate::Keep;
         let mut deferred = vec![];
+        let stall = self.commits.stall();
         while let Some(event) = batch.pop_front() {
+            if stall::silences(stall) && matches!(event, Event::Datagram(..)) {
+                continue;
+            }
             update = update.max(ViewUpdate::after_event(&event));
             for effect in self.node.handle(event, self.clock.now()) {
                 update = update.max(ViewUpdate::after_effect(&effect));
                 if let Effect::Persist(updates) = effect {
                     self.commits.persist(updates);
                 } else if let Effect::Send { to, datagram, once_durable: false } = effect {
-                    self.send(to, &datagram);
+                    if !stall::silences(stall) {
+                        self.send(to, &datagram);
+                    }
                 } else if let Effect::Send { .. } = effect {
-                    // During an outage of the disk, datagrams that must wait for a commit are dropped. The other
-                    // members get the writes later, by anti-entropy.
-                    if self.commits.outage_reason().is_none() {
+                    // During an outage or a stall of the disk, datagrams that must wait for a commit are dropped. The
+                    // other members get the writes later, by anti-entropy.
+                    if self.commits.outage_reason().is_none() && stall.is_none() {
                         deferred.push(effect);
                     }
                 } else {
@@ -334,6 +373,12 @@ impl EventLoop {
         for action in actions {
             if let Some(action) = self.commits.defer(action) {
                 stop_reason = stop_reason.or(self.carry_out(action, replies));
+            }
+        }
+        if stall.is_some() {
+            let has_user_change = !replies.user_changes.is_empty();
+            for action in self.commits.take_urgent(|it| it.is_urgent(has_user_change)) {
+                self.carry_out(action, replies);
             }
         }
         self.commits.start_commit();
@@ -371,11 +416,7 @@ impl EventLoop {
         let _workers = self.workers.enter();
         match effect {
             Effect::Persist(_) => {}
-            Effect::Reply(id, answer) => match replies.senders.remove(&id) {
-                // The client may have disconnected.
-                Some(reply) => drop(reply.send(answer)),
-                None => error!(request = id.0, "got a reply to an unknown request"),
-            },
+            Effect::Reply(id, answer) => replies.answer(id, answer),
             Effect::Notify(api_event) => {
                 event_log::publish(&self.log, &self.name, api_event, self.clock.now().wall);
             }
@@ -392,6 +433,14 @@ impl EventLoop {
                 if let Some(members) = &self.members {
                     members.fetch(fetch);
                 }
+            }
+            Effect::Reconnect(attempt) => {
+                if let Some(members) = &self.members {
+                    members.reconnect(*attempt);
+                }
+            }
+            Effect::RestartAbove(incarnation) => {
+                self.members.iter().for_each(|members| members.restart_above(incarnation));
             }
             Effect::UnwrapKey(epoch, sealed) => {
                 if let Some(members) = &self.members {

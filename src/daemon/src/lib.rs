@@ -50,7 +50,9 @@ mod shared_vault;
 pub mod store;
 pub mod stream;
 pub mod tasks;
+mod timekeeping;
 mod upgrade;
+mod stall;
 mod view_schedule;
 
 use std::{io::Write as _, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};

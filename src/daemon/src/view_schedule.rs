@@ -45,7 +45,7 @@ impl ViewUpdate {
     #[expect(clippy::wildcard_enum_match_arm, reason = "waking the tasks is always safe")]
     pub(crate) fn after_effect(effect: &Effect) -> Self {
         match effect {
-            Effect::Send { .. } => Self::Keep,
+            Effect::Send { .. } | Effect::Reconnect(_) => Self::Keep,
             Effect::Notify(_) | Effect::Probe { .. } | Effect::ProbePrimary { .. } => Self::Refresh,
             _ => Self::Publish,
         }

@@ -1,5 +1,7 @@
 //! Full disks: the free bytes and inodes of the file systems to which the daemon, the runtime and services write.
 
+use fizz_model::Millis;
+
 use super::{Check, FactResult, Finding};
 
 const NAME: &str = "disk";
@@ -68,6 +70,18 @@ pub(super) fn check(file_systems: &[FactResult<FileSystem>]) -> Check {
         },
     );
     Check::new(NAME, summary, findings)
+}
+
+/// The finding if the disk of the data directory has not finished a write for this long.
+#[must_use]
+pub fn stall_finding(stall: Millis) -> Finding {
+    Finding::failed("the disk of the data directory does not respond")
+        .seen(format!("a write has not finished for {stall}"))
+        .why(
+            "the node refuses changes, and after a minute the other nodes take over its containers",
+        )
+        .fix("look for errors of the disk with `dmesg`, and at the status page of your provider")
+        .fix("if its file system is frozen, thaw it with `fsfreeze -u MOUNT_POINT`")
 }
 
 /// Whether nothing is free, or less than `free_min` and less than the share `permille` of the total. So a small file

@@ -56,6 +56,12 @@ impl Check {
         Self { name, severity, summary, findings }
     }
 
+    /// The same check with further findings.
+    pub(super) fn with(self, further: impl IntoIterator<Item = Finding>) -> Self {
+        let findings = further.into_iter().chain(self.findings).collect();
+        Self::new(self.name, self.summary, findings)
+    }
+
     pub(super) fn unchecked(name: &'static str, reason: impl Into<String>) -> Self {
         Self { name, severity: Severity::Unchecked, summary: reason.into(), findings: vec![] }
     }

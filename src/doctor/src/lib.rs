@@ -29,11 +29,13 @@ mod wireguard;
 
 use std::collections::BTreeMap;
 
+use fizz_model::Millis;
+
 pub use backups::{BackupFacts, VolumeBackupFacts};
 pub use bpf::BpfFacts;
 pub use clock::ClockFacts;
 pub use data::{DataFacts, LostData};
-pub use disk::{DiskUse, FileSystem};
+pub use disk::{DiskUse, FileSystem, stall_finding};
 pub use dns::{DnsFacts, DnsServerStatus, Resolver};
 pub use docker_user::restricting_rules;
 pub use failures::{Failure, failures};
@@ -43,7 +45,7 @@ pub use forwarding::ForwardingFacts;
 pub use http::{CertificateProblem, HttpFacts};
 pub use identity::{HeldCopy, IdentityFacts};
 pub use mtu::MtuFacts;
-pub use peer::{MeshPath, Peer, PeerReport};
+pub use peer::{MeshPath, Peer, PeerReport, UnexaminedPeer};
 pub use range::{RangeFacts, Route};
 pub use ruleset::{BlockingChain, NetfilterHook, blocking_chains, legacy_blocking_chains};
 pub use runtime::{RuntimeFacts, RuntimeProbe};
@@ -59,6 +61,8 @@ pub struct Facts {
     pub ports: Vec<PortFacts>,
     /// The other members, or the reason why they are unknown: no daemon or no cluster.
     pub peers: FactResult<Vec<Peer>>,
+    /// The other members that accept connections, but could not be examined.
+    pub unexamined_peers: Vec<UnexaminedPeer>,
     /// The MTU.
     pub mtu: MtuFacts,
     /// The available implementations of WireGuard.
@@ -81,6 +85,8 @@ pub struct Facts {
     pub http: FactResult<HttpFacts>,
     /// The file systems to which the daemon and the runtime write.
     pub disks: Vec<FactResult<FileSystem>>,
+    /// For how long the daemon's disk has not finished a write, if that is too long.
+    pub disk_stall: Option<Millis>,
     /// The servers of deployed NFS and CIFS volumes, or the reason why they are unknown: no daemon.
     pub file_servers: FactResult<Vec<FileServerFacts>>,
     /// The records of data, or the reason why they are unknown: no daemon.
@@ -99,7 +105,8 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
     // Whether and how the node runs the mesh.
     let mesh = facts.wireguard.mode;
     vec![
-        udp::check(&facts.ports, &facts.peers),
+        udp::check(&facts.ports, &facts.peers)
+            .with(facts.unexamined_peers.iter().map(udp::unexamined_finding)),
         mtu::check(&facts.mtu, &facts.peers, mesh),
         wireguard::check(&facts.wireguard),
         bpf::check(&facts.bpf),
@@ -110,7 +117,7 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
         forwarding::check(&facts.forwarding, mesh),
         dns::check(&facts.dns),
         http::check(&facts.http),
-        disk::check(&facts.disks),
+        disk::check(&facts.disks).with(facts.disk_stall.map(disk::stall_finding)),
         volumes::check(&facts.file_servers),
         data::check(&facts.data),
         backups::check(&facts.backups),

@@ -75,7 +75,7 @@ fn black_hole_finding(peer: &Peer) -> Option<Finding> {
             MTU_BYTES_MIN + WIREGUARD_BYTES
         ))
     } else {
-        finding.fix(format!("set `network.mtu: {measured_mtu}` in /etc/fizz/config.yaml on this node and on {name}, and restart fizz on both; it applies to containers started after that"))
+        finding.fix(format!("the daemons lower the mesh's MTU by themselves within a minute; if {name} runs a release before 0.7, set `network.mtu: {measured_mtu}` in /etc/fizz/config.yaml there, and restart fizz"))
     };
     Some(finding.fix("or allow ICMP between them (IPv4 type 3 code 4, IPv6 type 2), and make sure that all links on the path have the same MTU"))
 }
@@ -104,7 +104,7 @@ mod tests {
         let black_hole = check_with_measured_mtu(Some(1336));
         assert_eq!(black_hole.summary, "packets of more than 1336 bytes to b are dropped (MTU)");
         assert!(
-            black_hole.findings[0].cure[0].starts_with("set `network.mtu: 1336` in"),
+            black_hole.findings[0].cure[0].contains("set `network.mtu: 1336` in"),
             "{black_hole:?}"
         );
         assert_eq!(check_with_measured_mtu(Some(1419)).severity, Severity::Failed);

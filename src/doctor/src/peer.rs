@@ -28,6 +28,15 @@ pub struct Peer {
     pub duplicates: Vec<SocketAddr>,
 }
 
+/// Another member that accepts a TCP connection, but gives no report on it. That says nothing about a firewall.
+#[derive(Clone, Debug)]
+pub struct UnexaminedPeer {
+    /// Its name.
+    pub name: String,
+    /// What happened on the connection.
+    pub why: String,
+}
+
 /// A member's answer to a request by TCP.
 #[derive(Clone, Debug)]
 pub struct PeerReport {

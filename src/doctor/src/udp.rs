@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use fizz_model::NodeState;
 
-use super::{Check, FactResult, Finding, Peer, finding::join_names};
+use super::{Check, FactResult, Finding, Peer, UnexaminedPeer, finding::join_names};
 
 const NAME: &str = "udp";
 
@@ -175,11 +175,18 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
                 })
                 .fix(format!("check that {name} is up and `fizz daemon` is running there, then run `fizz doctor` on it"))
                 .fix(format!("if {name} has a new address, run `fizz join NEW_ADDRESS` on this node"))
+                .fix("if the other nodes were replaced while this one was away, run `fizz join ADDRESS --token TOKEN` on this node, with the address of a current member and a token from it")
                 .fix(format!("if it is gone permanently, run `fizz node rm {name}`"))
                 .fix(format!("if it is healthy, allow TCP and UDP port {port} between the two nodes")),
         ),
         (Ok(_), true) => None,
     }
+}
+
+pub(super) fn unexamined_finding(UnexaminedPeer { name, why }: &UnexaminedPeer) -> Finding {
+    Finding::warning(format!("{name} accepts connections, but can't be examined"))
+        .seen(why)
+        .fix(format!("run `fizz doctor` on {name}"))
 }
 
 /// The finding if no packet gets through the mesh to a member.

@@ -87,6 +87,8 @@ pub(crate) struct Database {
     pub(crate) size_max: u64,
     /// When no entry was too old, unless old ones were found since then.
     pub(crate) expired_at: Option<WallTime>,
+    /// The time that has certainly been reached, if the clock may be ahead of it.
+    pub(crate) proven_time: Option<Box<dyn Fn() -> WallTime + Send + Sync>>,
     connection: Option<Connection>,
     /// What the connection is set to, once it has had a transaction.
     durability: Option<Durability>,
@@ -96,7 +98,15 @@ pub(crate) struct Database {
 
 impl Database {
     pub(crate) fn new(path: PathBuf, size_max: u64) -> Self {
-        Self { path, size_max, expired_at: None, connection: None, durability: None, changes: 0 }
+        Self {
+            path,
+            size_max,
+            expired_at: None,
+            proven_time: None,
+            connection: None,
+            durability: None,
+            changes: 0,
+        }
     }
 
     pub(crate) fn changes(&self) -> u64 {

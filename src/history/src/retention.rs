@@ -37,8 +37,7 @@ const RESERVED_BYTES: u64 = 16 << 20;
 /// why the disk became full.
 const FREE_BYTES_MIN: u64 = 128 << 20;
 
-/// Applies the limits of age and size. Old entries go a step at a time, so a clock that is wrong for a moment
-/// does not erase the history.
+/// Applies the limits of age and size. Old entries go a step at a time.
 pub(crate) fn enforce(database: &mut Database, now: WallTime) -> Result<(), Error> {
     let mut size = size_of(database.connection()?)?;
     let free = rustix::fs::statvfs(&database.path)
@@ -49,7 +48,8 @@ pub(crate) fn enforce(database: &mut Database, now: WallTime) -> Result<(), Erro
     }
     let is_recent = |at: WallTime| at.0.abs_diff(now.0) < EXPIRY_INTERVAL_MS;
     if !database.expired_at.is_some_and(is_recent) {
-        let has_removed = database.transaction(Durability::Eventual, |it| expire(it, now))?;
+        let reached = database.proven_time.as_ref().map_or(now, |proven| proven().min(now));
+        let has_removed = database.transaction(Durability::Eventual, |it| expire(it, reached))?;
         database.expired_at = (!has_removed).then_some(now);
     }
     Ok(())

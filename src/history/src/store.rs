@@ -79,6 +79,19 @@ impl History {
         }))
     }
 
+    /// Measures ages by `proven_time` if the clock is ahead of it, so that a wrong clock removes nothing. Call this before
+    /// the history is used.
+    #[must_use]
+    pub fn with_proven_time(
+        self,
+        proven_time: impl Fn() -> WallTime + Send + Sync + 'static,
+    ) -> Self {
+        if let Ok(mut database) = self.0.database.try_lock() {
+            database.proven_time = Some(Box::new(proven_time));
+        }
+        self
+    }
+
     /// Writes entries as they are recorded. Never returns; call [`Self::flush`] after dropping it.
     pub async fn run(&self) {
         loop {

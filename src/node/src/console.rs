@@ -88,7 +88,7 @@ pub(crate) fn check_login(
 
 /// Deletes the logins that have expired.
 pub(crate) fn delete_expired_logins(store: &mut Store, now: Now) {
-    let time = store.cluster.skew_corrected_time(now);
+    let time = store.deletion_time(now);
     let expired = store.state.logins().iter().filter(|(_, login)| login.grant.expires <= time);
     let changes: Vec<_> = expired.map(|(name, _)| Change::Login(name.clone(), None)).collect();
     for change in changes {

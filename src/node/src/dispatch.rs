@@ -55,6 +55,10 @@ impl Node {
         match request {
             Request::Admit(request) => admit(store, *request, now),
             Request::Readmit(node, writer) => readmit(store, node, writer, now),
+            Request::ExamineLockout(node, standing) => {
+                let lockout = store.cluster.lockout_of(node, &standing, &store.state);
+                Ok(lockout.map_or(Response::Done, Response::LockedOut))
+            }
             Request::RemoveNode { node, force, rotation } => {
                 remove_node(store, agent, node, force, rotation.map(|rotation| *rotation), now)
             }

@@ -22,7 +22,7 @@ use fizz_model::{
 };
 use zeroize::Zeroizing;
 
-use super::{Refusal, RequestId, Response};
+use super::{Reconnect, Refusal, RequestId, Response};
 
 /// An action that a node asks the daemon to carry out.
 ///
@@ -134,6 +134,11 @@ pub enum Effect {
     /// Fetch the writes that this node lacks from a member, over a stream instead of datagrams. Answered by any number
     /// of [`super::Event::WritesFetched`], and then one [`super::Event::FetchEnded`].
     Fetch(Fetch),
+    /// Prove this node's identity to a member that does not answer. If that has reason to reject this node's datagrams,
+    /// this is answered by [`super::Event::Reconnected`].
+    Reconnect(Box<Reconnect>),
+    /// Restart the node with a higher incarnation than this one, which the other members know from an earlier run.
+    RestartAbove(u32),
     /// Unwrap this epoch of the cluster's key, and store it on disk. Answered by [`super::Event::KeyUnwrapped`].
     UnwrapKey(Epoch, Arc<SealedSecret>),
     /// Wrap a key of the cluster for a member that lacks it, with the member's public key. The result is stored by

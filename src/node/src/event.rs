@@ -8,11 +8,11 @@ use std::{
 };
 
 use fizz_cluster::{
-    gossip::{Epoch, Fetched, Key},
+    gossip::{DatagramNumber, Epoch, Fetched, Key, WholeState},
     state::Write,
 };
 use fizz_model::{
-    ContainerId, ImageId, NodeId, ObservedContainer, ProjectName, PublicKey, SecretsLockId,
+    ContainerId, ImageId, NodeId, Now, ObservedContainer, ProjectName, PublicKey, SecretsLockId,
     spec::HealthSpec,
 };
 
@@ -65,6 +65,11 @@ pub enum Event {
     /// A fetch from this member has ended. If it is complete, it has the member's version vector, or the list of all
     /// its writes.
     FetchEnded(NodeId, Option<Fetched>),
+    /// A member has let this node reconnect. It has sent its state, and the highest number among this node's datagrams
+    /// that it has accepted.
+    Reconnected(NodeId, Box<WholeState>, DatagramNumber),
+    /// A time server has long kept the wall clock at the course of this reading.
+    ClockConfirmed(Now),
     /// An epoch of the cluster's key was decrypted and is on disk; `None` if it could not be decrypted.
     KeyUnwrapped(Epoch, Option<Key>),
     /// The key that `fizz secret lock` has locked the secrets with, from another member.
@@ -110,6 +115,8 @@ impl Event {
             | Self::Persisted(_)
             | Self::WritesFetched(..)
             | Self::FetchEnded(..)
+            | Self::Reconnected(..)
+            | Self::ClockConfirmed(_)
             | Self::KeyUnwrapped(..)
             | Self::SecretsLockKeyReceived(..)
             | Self::Underlay(_)

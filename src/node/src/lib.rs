@@ -37,7 +37,9 @@ mod request;
 mod response;
 mod secrets;
 pub mod sources;
+mod standing;
 mod store;
+mod timekeeping;
 mod trial_launch;
 mod upgrade;
 mod versions;
@@ -114,6 +116,7 @@ pub use secrets::{
     },
     wrapping::EXTERNAL_SECRETS,
 };
+pub use standing::{Lockout, Reconnect, Standing};
 pub use upgrade::{
     order::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     requests::planned_upgrade,
@@ -128,7 +131,7 @@ use fizz_cluster::{
     gossip::Input,
     state::{ClusterState, NodeRecord, Outage},
 };
-use fizz_model::{MonotonicTime, NodeId, ProjectName, ServiceKey};
+use fizz_model::{MonotonicTime, NodeId, ProjectName, ProvenTime, ServiceKey};
 
 use agent::{
     ContainerAgent,
@@ -140,6 +143,7 @@ use gc::GarbageCollector;
 use host::address_allocator::AddressAllocator;
 use placement::{prefetch::ImagePrefetcher, spreading::ReplicaSpreader};
 use store::Store;
+use timekeeping::Timekeeper;
 
 /// A node. It only dispatches events to its controllers, which own their fields and get the store as an argument.
 #[derive(Debug)]
@@ -148,6 +152,7 @@ pub struct Node {
     agent: ContainerAgent,
     volumes: VolumeController,
     gc: GarbageCollector,
+    timekeeper: Timekeeper,
     prefetcher: ImagePrefetcher,
     spreader: ReplicaSpreader,
     /// Whether the node leaves its cluster once the current event is handled.
@@ -166,6 +171,7 @@ impl Node {
             store,
             volumes: VolumeController::default(),
             gc: GarbageCollector::default(),
+            timekeeper: Timekeeper::default(),
             prefetcher: ImagePrefetcher::default(),
             spreader: ReplicaSpreader::default(),
             is_leaving: false,
@@ -177,6 +183,13 @@ impl Node {
     pub fn after_reboot(mut self) -> Self {
         self.agent.note_outage(Outage::Machine);
         self.spreader.note_reboot();
+        self
+    }
+
+    /// Tells the node which time was proven when the daemon last ran. Otherwise it believes its clock at first.
+    #[must_use]
+    pub fn with_proven_time(mut self, time: ProvenTime) -> Self {
+        self.store.proven_time = Some(time);
         self
     }
 
@@ -195,6 +208,7 @@ impl Node {
             self.store.pending_output.extend(self.store.cluster.defer(event));
             return self.take_effects(now);
         }
+        self.timekeeper.run(&mut self.store, now);
         let is_due = self.local_wake().is_some_and(|wake| wake <= now.monotonic);
         let mut needs_reconcile = self.apply_event(event, now) | is_due;
         let deferred = self.store.cluster.take_deferred_events();
@@ -231,6 +245,13 @@ impl Node {
             }
             Event::FetchEnded(from, result) => {
                 return store.handle_gossip(Input::FetchEnded(from, result), now);
+            }
+            Event::ClockConfirmed(reading) => {
+                store.confirm_clock(reading);
+                return false;
+            }
+            Event::Reconnected(from, whole_state, last_datagram) => {
+                return store.reconnected(from, whole_state, last_datagram, now);
             }
             Event::KeyUnwrapped(epoch, key) => {
                 store.cluster.key_unwrapped(epoch, key);
@@ -395,6 +416,8 @@ impl Node {
         NodeView {
             base,
             missing_replicas: self.missing_replicas(),
+            proven_time: store.proven_time,
+            lagging_members: store.cluster.lagging_members(),
             extensions: store
                 .projects
                 .iter()

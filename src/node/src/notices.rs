@@ -75,7 +75,8 @@ pub(crate) fn raise(store: &mut Store, notice: NoticeRecord, now: Now) {
     if acknowledged.len() < excess {
         return;
     }
-    let expired = acknowledged.partition_point(|(_, old)| now.wall > old.at + ACKNOWLEDGED_KEPT);
+    let expired = acknowledged
+        .partition_point(|(_, old)| store.deletion_time(now) > old.at + ACKNOWLEDGED_KEPT);
     let forgotten = acknowledged.iter().take(expired.max(excess));
     let mut changes: Vec<_> =
         forgotten.map(|(id, _)| Change::Notice((*id).clone(), None)).collect();

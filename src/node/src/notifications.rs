@@ -119,7 +119,7 @@ pub(crate) fn check_silence(
 /// Deletes expired silences, and the entries of the log that no node will need again.
 pub(crate) fn delete_expired_notifications(store: &mut Store, now: Now) {
     let state = &store.state;
-    let time = store.cluster.skew_corrected_time(now);
+    let time = store.deletion_time(now);
     let log = state.deliveries().iter().filter(|(key, entry)| {
         let is_over = entry.news == AlertNews::Resolved
             || entry

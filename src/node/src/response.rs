@@ -29,6 +29,8 @@ pub enum Response {
     SecretRotated(Vec<(ProjectName, DeploymentPlan)>),
     /// The cluster's secrets have this new lock (`fizz secret lock`), or their lock was removed.
     SecretsLocked(SecretsLockId),
+    /// A member is locked out, and needs this. One that is not gets [`Self::Done`].
+    LockedOut(crate::Lockout),
     /// The changes that a request would write, in their order.
     Rehearsed(Vec<fizz_cluster::state::Change>),
 }

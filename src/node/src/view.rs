@@ -15,8 +15,8 @@ use fizz_cluster::{
     topology::{AddressLayout, Primaries, TemplateSpecs, TopologyInputs},
 };
 use fizz_model::{
-    ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ServiceKey, TemplateHash,
-    WallTime,
+    ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ProvenTime, ServiceKey,
+    TemplateHash, WallTime,
     spec::{ExtendedProject, ProjectExtension, ProjectSpec, ServiceExtension},
 };
 use rpds::RedBlackTreeSetSync;
@@ -31,6 +31,10 @@ pub struct NodeView {
     /// The services with a replica that waits and has no container, with the reasons. What a container waits for is in
     /// [`BaseView::activities`].
     pub missing_replicas: BTreeMap<ServiceKey, Arc<str>>,
+    /// The members that have lacked writes for [`fizz_cluster::gossip::LAG_MAX`], each with a member that has them.
+    pub lagging_members: BTreeMap<NodeId, NodeId>,
+    /// The time that has certainly been reached. `None` until the node has read its clock.
+    pub proven_time: Option<ProvenTime>,
     /// The extension of each spec in [`BaseView::projects`].
     pub extensions: BTreeMap<ProjectName, Arc<ProjectExtension>>,
     /// The extensions of earlier templates that differ from the current ones, as containers of these may still run.
@@ -85,6 +89,8 @@ impl NodeView {
         let Self {
             base,
             missing_replicas: _,
+            lagging_members: _,
+            proven_time: _,
             extensions: _,
             old_extensions: _,
             old_resources: _,
@@ -100,6 +106,8 @@ impl From<BaseView> for NodeView {
         Self {
             base,
             missing_replicas: BTreeMap::new(),
+            lagging_members: BTreeMap::new(),
+            proven_time: None,
             extensions: BTreeMap::new(),
             old_extensions: BTreeMap::new(),
             old_resources: BTreeMap::new(),

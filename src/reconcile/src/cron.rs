@@ -25,6 +25,11 @@ const LATE_MAX: Millis = Millis::from_secs(60);
 /// How far ahead of this node's clock a recorded tick may be. A tick further ahead comes from a clock that was wrong.
 const AHEAD_MAX_MINUTES: u32 = 60;
 
+/// Whether a correct clock can have scheduled the run with this slot.
+fn is_plausible(slot: Slot, now: WallTime) -> bool {
+    slot.0 <= ScheduledTime::from_time(now).0.saturating_add(AHEAD_MAX_MINUTES)
+}
+
 /// The tick whose run is to start now. `after`: only ticks after this minute may run; `recorded`: the ticks with
 /// recorded runs; `is_running`: whether a run has not ended.
 fn due_tick(
@@ -35,8 +40,7 @@ fn due_tick(
     now: WallTime,
 ) -> Option<ScheduledTime> {
     let minute = ScheduledTime::from_time(now);
-    let latest_plausible = minute.0.saturating_add(AHEAD_MAX_MINUTES);
-    let last_recorded = recorded.chain([after]).filter(|tick| tick.0 <= latest_plausible).max();
+    let last_recorded = recorded.chain([after]).filter(|tick| is_plausible(tick.slot(), now)).max();
     let tick = cron
         .schedule
         .last_until(&cron.time_zone, minute)
@@ -101,15 +105,19 @@ pub(super) fn runs<'a>(
         let tick = due_tick(cron, after, recorded, !pending.is_empty(), now);
         pending.extend(tick.map(ScheduledTime::slot));
     }
-    let last = pending.iter().chain(finished.keys()).max().copied();
+    let slots = pending.iter().chain(finished.keys());
+    let last = slots.filter(|slot| is_plausible(**slot, now)).max().copied();
     let is_replacing = cron.concurrency == ConcurrencyPolicy::Replace;
     pending.retain(|slot| !(is_replacing && Some(*slot) < last));
-    let last_runs = |completed: bool| {
-        let matching =
-            finished.values().rev().filter(move |container| container.has_completed() == completed);
+    // Runs that a wrong clock has scheduled take no real run's place. They are kept, as this clock may be the wrong one.
+    let last_runs = |kind: (bool, bool)| {
+        let matching = finished.values().rev().filter(move |container| {
+            (container.has_completed(), is_plausible(container.slot, now)) == kind
+        });
         matching.take(KEPT_MAX).copied()
     };
-    let kept = last_runs(true).chain(last_runs(false)).chain(duplicates);
+    let kinds = [(true, true), (false, true), (true, false), (false, false)];
+    let kept = kinds.into_iter().flat_map(last_runs).chain(duplicates);
     let kept: BTreeSet<Assignment> =
         kept.map(|container| Assignment { slot: container.slot, node: container.node }).collect();
     let finished: Vec<Assignment> = kept.into_iter().collect();

@@ -65,6 +65,11 @@ impl<T> Queue<T> {
         self.heap.push(Reverse(QueuedEvent { time: time.max(self.now), order: self.order, event }));
     }
 
+    /// Lets time pass at once. All events that were scheduled within it are due then.
+    pub fn skip(&mut self, span: Micros) {
+        self.now += span;
+    }
+
     /// The next event up to a time. The clock advances to the event, or to that time.
     pub fn next(&mut self, until: Micros) -> Option<T> {
         if self.heap.peek().is_none_or(|first| until < first.0.time) {
@@ -72,7 +77,7 @@ impl<T> Queue<T> {
             return None;
         }
         let first = self.heap.pop()?.0;
-        self.now = first.time;
+        self.now = self.now.max(first.time);
         Some(first.event)
     }
 }

@@ -100,6 +100,10 @@ text_enum! {
         RecipeOutdated = "recipe_outdated",
         /// An access token expires within a week, or has expired within the last week.
         TokenExpiring = "token_expiring",
+        /// The disk of a node's data directory has not finished a write for ten seconds.
+        DiskStalled = "disk_stalled",
+        /// A node answers probes, but has lacked changes of another node for a minute.
+        NodeBehind = "node_behind",
     }
 }
 

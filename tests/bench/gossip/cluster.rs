@@ -397,6 +397,7 @@ fn event_name(event: &Event) -> &'static str {
         | Event::Underlay(_)
         | Event::ProbeMembers(_)
         | Event::DuplicateFound(..)
+        | Event::Reconnected(..)
         | Event::IngressHealth(..)
         | Event::DataReported(..)
         | Event::DiskFull(_)

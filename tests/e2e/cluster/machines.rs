@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command};
 use super::{TempFile, nodes::Nodes};
 
 /// Replaces a directory by a copy of another one.
-fn copy_directory(from: &Path, to: &Path) {
+pub(super) fn copy_directory(from: &Path, to: &Path) {
     if to.exists() {
         fs::remove_dir_all(to).unwrap();
     }

@@ -20,6 +20,7 @@ pub(crate) mod nodes;
 mod pinned_images;
 mod reboot;
 mod replicas;
+mod returning;
 mod scrapes;
 mod secret_variables;
 mod terminals;

@@ -119,7 +119,7 @@ fn stale_copies(view: &NodeView, now: WallTime) -> impl Iterator<Item = Conditio
         let name = &volume.name;
         let record = view.state.volume(name).filter(|record| !view.is_dead(record.owner))?;
         let age_max = Millis(spec.every.0.saturating_mul(MISSED_COPIES_MAX)).max(COPY_TIME_MAX);
-        let is_current = |time: WallTime| now < time + age_max;
+        let is_current = |time: WallTime| now < time + age_max && !time.is_far_ahead_of(now);
         let copies = view.state.standby_copies(record).filter(|copy| {
             let is_renewed = !copy.is_outdated || is_current(view.state.standby_cutoff(record));
             !view.is_dead(copy.holder) && is_current(copy.time) && is_renewed

@@ -35,11 +35,14 @@ pub fn assess(
     evidence: &Evidence,
     now: WallTime,
 ) -> Assessment {
+    // Otherwise a wrong clock would make everything look overdue.
+    let now = view.shared_time(now);
     let mut assessment = Assessment::default();
     let index = ClusterIndex::new(view);
     nodes::assess(view, &index.moving, now, &mut assessment);
     assessment.own_problems(view.me, nodes::own_problems(view, facts, evidence));
     assessment.own_problems(view.me, checks::problems(view, &evidence.failures));
+    assessment.own_problems(view.me, nodes::lagging(view));
     assessment.problems(nodes::failed_upgrade(view));
     assessment.problems(nodes::failed_reboot(view, now));
     services::assess(view, &index, evidence, now, &mut assessment);
@@ -54,6 +57,8 @@ pub fn assess(
     sources::assess(view, now, &mut assessment);
     assessment.problems(certificates.iter().filter_map(|it| certificate_problem(it, now)));
     assessment.problems(tokens::problems(view, now));
+    assessment
+        .own_problems(view.me, evidence.expiries.iter().map(|it| tokens::problem(view, it, now)));
     assessment.problems(failing_channels(view));
     assessment
 }

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::state::{Availability, ContainerRecord};
-use fizz_doctor::Severity;
+use fizz_cluster::{
+    gossip::LAG_MAX,
+    state::{Availability, ContainerRecord},
+};
+use fizz_doctor::{Severity, stall_finding};
 use fizz_model::{CLOCK_ERROR_MAX, Millis, NodeId, ServiceKey, WallTime};
 use fizz_node::{NodeView, RuntimeStatus, UpgradeBlocker, UpgradeStep, reboot::RebootState};
-use fizz_wire::AlertKind;
+use fizz_wire::{AddedAlertKind, AlertKind};
 
 use crate::{
     Assessment, Condition, Evidence, LocalFacts, SubjectPrefix,
@@ -75,9 +78,20 @@ impl Member<'_> {
     }
 
     fn dead(&self) -> Condition {
-        self.problem(AlertKind::NodeDown, "reachability", "is dead").because(
-            "it does not answer probes: its machine, its network or its daemon is down",
-            format!("start it again; if it is gone for good, run `fizz node rm {}`", self.name),
+        let dead = self.problem(AlertKind::NodeDown, "reachability", "is dead");
+        let removal = format!("if it is gone for good, run `fizz node rm {}`", self.name);
+        if !self.view.alive_peers().is_empty() {
+            let cause = "it does not answer probes, and the cause is unknown: its machine, its disk, its network or its \
+                         daemon may have failed";
+            return dead.because(cause, format!("start it again; {removal}"));
+        }
+        let me = self.view.name_of(self.view.me);
+        dead.because(
+            format!("it does not answer probes, and the cause is unknown: no node answers {me}, so {me} itself may be cut off"),
+            format!(
+                "if it is down, start it again; if the other nodes were replaced while {me} was away, run `fizz join \
+                 ADDRESS --token TOKEN` on {me}; {removal}"
+            ),
         )
     }
 
@@ -142,6 +156,23 @@ impl Member<'_> {
     }
 }
 
+/// The members that answer probes, but lack changes. Each node sees that for itself.
+pub(super) fn lagging(view: &NodeView) -> impl Iterator<Item = Condition> {
+    let reachable =
+        view.lagging_members.iter().filter(|(id, _)| view.unreachable_state(**id).is_none());
+    reachable.map(|(id, ahead)| {
+        let name = view.name_of(*id);
+        let cause = format!(
+            "it answers probes, but has lacked changes of node {} for more than {LAG_MAX}; the cause is unknown",
+            view.name_of(*ahead)
+        );
+        Member { view, id: *id, name: &name }
+            .problem(AddedAlertKind::NodeBehind, "state", "does not get the cluster's changes")
+            .critical_if(true)
+            .because(cause, format!("fizz doctor --node {name}"))
+    })
+}
+
 pub(super) fn failed_upgrade(view: &NodeView) -> Option<Condition> {
     let UpgradeStep::Blocked(UpgradeBlocker::Failed(node, why)) =
         view.upgrade_step(view.state.upgrade()?)
@@ -183,7 +214,7 @@ pub(super) fn own_problems(
     evidence: &Evidence,
 ) -> Vec<Condition> {
     let name = view.name_of(view.me);
-    let problem = |kind, topic: &str, title: &str| {
+    let problem = |kind: AlertKind, topic: &str, title: &str| {
         Condition::new(
             kind,
             SubjectPrefix::Node.subject(&name),
@@ -205,10 +236,17 @@ pub(super) fn own_problems(
             full.critical_if(finding.severity == Severity::Failed).because(finding.seen, &doctor),
         );
     }
+    if let Some(finding) = evidence.disk_stall.map(stall_finding) {
+        let stalled = problem(AddedAlertKind::DiskStalled.into(), "stall", &finding.fault);
+        all.push(stalled.critical_if(true).because(finding.seen, &doctor));
+    }
     let clock_error = view.cluster.as_ref().and_then(|cluster| cluster.clock_error_ms);
     if let Some(error) = clock_error.filter(|error| error.unsigned_abs() > CLOCK_ERROR_MAX.0) {
+        let direction = if error < 0 { "behind" } else { "ahead of" };
+        let unit = if error.unsigned_abs() < 60_000 { 1 } else { 1_000 };
+        let offset = Millis((error.unsigned_abs() + unit / 2) / unit * unit);
         let cause =
-            format!("it differs from the other nodes by {error} ms, so the node refuses changes");
+            format!("it is {offset} {direction} the other nodes, so the node refuses changes");
         all.push(
             problem(AlertKind::ClockWrong, "clock", "the clock is wrong").because(cause, &doctor),
         );

@@ -1,23 +1,20 @@
-//! Access tokens near their end. The pipelines and the monitoring that use one stop without another warning.
+//! Credentials near their end. The pipelines and the monitoring that use one stop without another warning.
 
-use fizz_cluster::state::GrantRecord;
-use fizz_model::{Millis, WallTime};
+use fizz_model::WallTime;
 use fizz_node::NodeView;
-use fizz_wire::AddedAlertKind;
+use fizz_wire::{AddedAlertKind, AlertKind};
 
-use crate::{Condition, SubjectPrefix};
-
-/// For how long before and after its end a token is a problem.
-const NOTICE_PERIOD: Millis = Millis::from_secs(7 * 86_400);
-
-/// A token with a shorter lifetime was made to end, and would be a problem for most of its life.
-const LIFETIME_MIN: Millis = Millis::from_secs(15 * 86_400);
+use crate::{
+    Condition, SubjectPrefix,
+    expiry::{ExpiringCredential, Expiry, is_near_its_end},
+};
 
 pub(super) fn problems(view: &NodeView, now: WallTime) -> impl Iterator<Item = Condition> {
-    let ending = view.state.grants().iter().filter(move |(_, grant)| is_near_its_end(grant, now));
+    let grants = view.state.grants().iter();
+    let ending =
+        grants.filter(move |(_, grant)| is_near_its_end(grant.created, grant.expires, now));
     ending.map(move |(name, grant)| {
-        let verb = if now < grant.expires { "expires" } else { "has expired" };
-        let title = format!("the access token {name} {verb} at {}", grant.expires.utc());
+        let title = format!("the access token {name} {}", describe_end(grant.expires, now));
         let hint = format!(
             "replace it with a token from `fizz access create`, and then run `fizz access revoke {name}`"
         );
@@ -27,8 +24,36 @@ pub(super) fn problems(view: &NodeView, now: WallTime) -> impl Iterator<Item = C
     })
 }
 
-fn is_near_its_end(grant: &GrantRecord, now: WallTime) -> bool {
-    grant.created + LIFETIME_MIN <= grant.expires
-        && grant.expires <= now + NOTICE_PERIOD
-        && now < grant.expires + NOTICE_PERIOD
+/// The problem of a credential that this node has read.
+pub(super) fn problem(view: &NodeView, expiry: &Expiry, now: WallTime) -> Condition {
+    let end = describe_end(expiry.end, now);
+    match expiry.credential {
+        ExpiringCredential::JoinToken(id) => {
+            let hint = format!(
+                "replace it with a token from `fizz token create`, and then run `fizz token revoke {id}`"
+            );
+            let subject = SubjectPrefix::Token.subject(id);
+            Condition::new(
+                AddedAlertKind::TokenExpiring,
+                subject,
+                "expiry",
+                format!("the join token {id} {end}"),
+            )
+            .because("no machine can join with it from that time on", hint)
+        }
+        ExpiringCredential::ApiCertificate => {
+            let name = view.name_of(view.me);
+            let title = format!("node {name}: the certificate of its API {end}");
+            Condition::new(AlertKind::CertificateFailing, SubjectPrefix::Node.subject(name), "API certificate", title)
+                .critical_if(expiry.end <= now)
+                .because(
+                    "remote clients refuse the node from that time on",
+                    "replace the files of `api.certificate` and `api.key`; the daemon reads them again within an hour",
+                )
+        }
+    }
+}
+
+fn describe_end(end: WallTime, now: WallTime) -> String {
+    format!("{} at {}", if now < end { "expires" } else { "has expired" }, end.utc())
 }

@@ -1,4 +1,4 @@
-//! When an access token is a problem.
+//! When the end of a credential is a problem.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use fizz_cluster::state::{Change, GrantRecord};
 use fizz_model::{AccessRole, Millis, NodeId, TokenId};
 
 use super::outside_stops::{START, view_with};
-use crate::{LocalFacts, conditions};
+use crate::{Evidence, ExpiringCredential, Expiry, LocalFacts, assess, conditions};
 
 fn hours(count: u64) -> Millis {
     Millis::from_secs(count * 3_600)
@@ -45,4 +45,21 @@ fn a_token_is_a_problem_from_a_week_before_its_end_until_a_week_after_it() {
 fn a_token_for_two_weeks_ends_without_a_problem() {
     assert_eq!(title_after(14, hours(13 * 24)), None);
     assert_eq!(title_after(14, hours(15 * 24)), None);
+}
+
+#[test]
+fn the_certificate_of_the_api_stays_a_problem_after_its_end() {
+    let end = START + hours(90 * 24);
+    let expiry = Expiry { credential: ExpiringCredential::ApiCertificate, start: START, end };
+    let days = [82, 83, 200].map(|days| expiry.is_problem(START + hours(days * 24)));
+    assert_eq!(days, [false, true, true]);
+    let mut evidence = Evidence::default();
+    evidence.record_expiries(vec![expiry]);
+    let mut assessment = assess(&view_with(1, |_| {}), &[], &LocalFacts::default(), &evidence, end);
+    let titles: Vec<_> =
+        assessment.take_conditions().into_iter().map(|it| it.alert.title).collect();
+    assert!(
+        titles.iter().any(|it| it.contains("the certificate of its API has expired at")),
+        "{titles:?}"
+    );
 }

@@ -136,8 +136,8 @@ pub trait Cluster: Send + Sync {
         backup: wire::Backup,
     ) -> BoxFuture<'_, Result<(ClusterId, Zeroizing<String>), Refusal>>;
 
-    /// Joins a cluster through one of its members, with `ticket`: a join token or the cluster's secret. Returns the
-    /// cluster's name. Takes effect with [`Cluster::restart`].
+    /// Joins a cluster through one of its members, with `ticket`: a join token or the cluster's secret. A member
+    /// joins its own cluster again, and keeps its state. Returns the cluster's name. Takes effect with [`Cluster::restart`].
     fn join<'a>(
         &'a self,
         address: &'a str,

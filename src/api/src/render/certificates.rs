@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_cluster::state::{
-    CONSOLE_SERVICE, CertificateId, CertificateKind, CertificateRecord, OrderProblem,
+    CONSOLE_SERVICE, CertificateId, CertificateInfo, CertificateKind, CertificateRecord,
+    OrderProblem,
 };
-use fizz_model::WallTime;
+use fizz_model::{Millis, WallTime};
 use fizz_node::{CertificateSource, Issuer, NodeView, ORDER_TIME_MAX};
 use fizz_wire::{self as wire, CertificateState};
 
@@ -82,6 +83,13 @@ fn certificate(
     let advice = match failure {
         Some(failure) => Some(failure.advice()),
         None if needs_user => renewal_advice,
+        None if state == CertificateState::Ordering
+            && issued.is_some_and(|it| is_late(it, now)) =>
+        {
+            Some(
+                "no node has ordered a new certificate: check the nodes' clocks and their other problems",
+            )
+        }
         None => None,
     };
     let next_order = if is_ordered {
@@ -120,4 +128,10 @@ fn problem(problem: OrderProblem) -> wire::OrderProblem {
         OrderProblem::AuthorityUnreachable => wire::OrderProblem::AuthorityUnreachable,
         OrderProblem::Other => wire::OrderProblem::Unknown,
     }
+}
+
+/// Whether a certificate is in the last sixth of its life, and has long been due for renewal.
+fn is_late(issued: &CertificateInfo, now: WallTime) -> bool {
+    let lifetime = issued.not_after.0.saturating_sub(issued.not_before.0);
+    now + Millis(lifetime / 6) >= issued.not_after && now >= issued.renew_at + Millis(lifetime / 30)
 }

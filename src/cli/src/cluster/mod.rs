@@ -240,8 +240,8 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
         let request = Locate { address: address.clone() };
         let located = client.locate_member(&request).await;
         match located {
-            // A daemon before 0.4 can't look for members, and refuses below.
-            Err(error) if error.is_not_found() && token.is_some() => {}
+            // A token also brings a member back that knows none of the others, or has none of their keys.
+            Err(_) if token.is_some() => {}
             // A token asks for a change.
             Ok(Located { node, was_connected: true }) if token.is_some() => {
                 return Err(CliError::Failed(format!(

@@ -43,6 +43,9 @@ impl Gossip {
         now: Now,
     ) {
         let peer_digest = ack_payload.digest;
+        if self.has_synced() {
+            self.lags.record_digest(peer, peer_digest, state, now.monotonic);
+        }
         if peer_digest == state.digest() {
             self.outputs.push(Output::StateMatchesPeer);
             self.note_caught_up(peer);
@@ -51,6 +54,7 @@ impl Gossip {
                 state.version_vector_shared(),
                 ack_payload.allows_tombstone_gc,
                 state,
+                now,
             );
         } else if peer_digest != self.durable_digest {
             let elapsed = |time: MonotonicTime| now.monotonic - time;
@@ -88,11 +92,12 @@ impl Gossip {
         now: Now,
     ) -> Option<UndeliveredWrites> {
         if let Some((peer_vector, allows_tombstone_gc)) = output.peer_vector {
-            self.note_peer_vector(peer, Arc::new(peer_vector), allows_tombstone_gc, state);
+            self.note_peer_vector(peer, Arc::new(peer_vector), allows_tombstone_gc, state, now);
         }
-        let mut is_incomplete = false;
+        let is_doubted = self.doubted_peers.contains(&peer);
+        let mut is_incomplete = is_doubted;
         let mut undelivered = UndeliveredWrites::default();
-        for bytes in &output.writes {
+        for bytes in output.writes.iter().filter(|_| !is_doubted) {
             let decoded = state.decode_readable_write(bytes);
             match decoded.map(|write| self.receive_write(write, state, now)) {
                 Ok(DeliveryOutcome::Applied) => {}
@@ -121,7 +126,14 @@ impl Gossip {
         peer_vector: Arc<VersionVector>,
         allows_tombstone_gc: bool,
         state: &ClusterState,
+        now: Now,
     ) {
+        if state.can_send_delta(&peer_vector) {
+            self.doubted_peers.remove(&peer);
+        } else {
+            self.doubted_peers.insert(peer);
+        }
+        self.lags.record_vector(peer, &peer_vector, state, now.monotonic);
         // If the peer has more writes of this member than this member itself, this member's disk was restored from a backup.
         self.detect_own_lost_writes(peer_vector.last_sequence(state.writer_id()));
         if allows_tombstone_gc {

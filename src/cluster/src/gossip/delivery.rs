@@ -8,7 +8,7 @@ use std::sync::Arc;
 use fizz_model::{NodeId, Now};
 
 use super::{Fetched, Gossip, Output, hold_back::is_held_back};
-use crate::state::{ClusterState, StateUpdate, UnreadableWrites, VersionVector, Write};
+use crate::state::{ClusterState, SetBack, StateUpdate, UnreadableWrites, VersionVector, Write};
 
 /// The outcome of a received write.
 pub(super) enum DeliveryOutcome {
@@ -128,23 +128,6 @@ impl Gossip {
         }
     }
 
-    pub(super) fn handle_fetched_writes(
-        &mut self,
-        peer: NodeId,
-        writes: Vec<Write>,
-        state: &mut Arc<ClusterState>,
-        now: Now,
-    ) {
-        for write in writes {
-            match self.receive_write(write, state, now) {
-                DeliveryOutcome::Applied => {}
-                DeliveryOutcome::HeldBack(write) => self.fetches.keep_write(peer, write),
-                DeliveryOutcome::Dropped => self.fetches.mark_incomplete(peer),
-            }
-        }
-        self.deliver_ready_writes(state, now);
-    }
-
     /// Handles the end of a fetch. `fetched` is `None` if it failed.
     pub(super) fn handle_fetch_end(
         &mut self,
@@ -153,55 +136,94 @@ impl Gossip {
         state: &mut Arc<ClusterState>,
         now: Now,
     ) {
-        let Some(mut fetch) = self.fetches.end(peer) else { return };
-        let held_back_writes = std::mem::take(&mut fetch.held_back_writes);
-        let complete = match fetched {
-            Some(fetched) if !fetch.is_incomplete => {
-                // The inventory of a full state has the peer's version vector, and the dots of all its live writes.
-                let peer_vector = match &fetched {
-                    Fetched::Delta(peer_vector) | Fetched::Partial(peer_vector, _) => peer_vector,
-                    Fetched::Full(inventory) => inventory.version_vector(),
-                };
-                let is_delivered =
-                    self.deliver_held_back_writes(held_back_writes, peer_vector, state, now);
-                is_delivered.then_some(fetched)
-            }
-            _ => None,
-        };
-        match complete {
-            Some(Fetched::Delta(peer_vector)) => {
-                self.merge_version_vector(
-                    peer,
-                    &peer_vector,
-                    &UnreadableWrites::default(),
-                    state,
-                    now,
-                );
-                self.note_peer_vector(peer, Arc::new(peer_vector), false, state);
-            }
-            Some(Fetched::Partial(peer_vector, unreadable_writes)) => {
-                self.merge_version_vector(peer, &peer_vector, &unreadable_writes, state, now);
-                self.note_peer_vector(peer, Arc::new(peer_vector), false, state);
-            }
-            Some(Fetched::Full(inventory)) if fetch.is_rejoin => {
-                self.note_caught_up(peer);
-                let update = Arc::make_mut(state).join_cluster(&inventory, now.wall);
-                let writes = update.new_writes().to_vec();
-                self.state_updated(update, now);
-                self.become_ready();
-                self.broadcast_writes(&writes, state.encoding_version());
-            }
-            Some(Fetched::Full(inventory)) => {
-                self.note_caught_up(peer);
-                let update = Arc::make_mut(state).merge_full_state(&inventory);
-                self.state_updated(update, now);
-                let peer_vector = Arc::new(inventory.version_vector().clone());
-                self.note_peer_vector(peer, peer_vector, false, state);
-            }
-            None => {}
+        let Some(fetch) = self.fetches.end(peer) else { return };
+        if let Some(fetched) = fetched {
+            self.merge_fetched(peer, fetch.writes, fetched, fetch.is_rejoin, state, now);
         }
         if fetch.needs_refetch {
             self.start_fetch(peer, now);
         }
+    }
+
+    /// Applies all that a peer has sent over a stream, unless the peer was set back: it may then have written to records
+    /// that were removed, and must catch up first.
+    pub(super) fn merge_fetched(
+        &mut self,
+        peer: NodeId,
+        writes: Vec<Write>,
+        fetched: Fetched,
+        is_rejoin: bool,
+        state: &mut Arc<ClusterState>,
+        now: Now,
+    ) {
+        // The peer may have kept the stream open across its removal.
+        if state.has_left(peer) {
+            return;
+        }
+        let peer_vector = Arc::new(fetched.version_vector().clone());
+        let set_back = match &fetched {
+            Fetched::Full(inventory) if inventory.is_ahead_of_restored(state) => {
+                let at_start = Arc::clone(self.state_at_start.as_ref().unwrap_or(state));
+                Some(SetBack::new(self.me, at_start, inventory, &writes))
+            }
+            Fetched::Full(_) | Fetched::Delta(_) | Fetched::Partial(..) => None,
+        };
+        if set_back.is_some() {
+            self.note_restored();
+        } else if !state.can_send_delta(&peer_vector) {
+            return self.note_peer_vector(peer, peer_vector, false, state, now);
+        }
+        self.detect_own_lost_writes(peer_vector.last_sequence(state.writer_id()));
+        if !self.deliver_fetched_writes(writes, &peer_vector, state, now) {
+            return;
+        }
+        match (fetched, set_back) {
+            (Fetched::Delta(_), _) => {
+                let none = UnreadableWrites::default();
+                self.merge_version_vector(peer, &peer_vector, &none, state, now);
+            }
+            (Fetched::Partial(_, unreadable), _) => {
+                self.merge_version_vector(peer, &peer_vector, &unreadable, state, now);
+            }
+            // Catching up takes writes, which must wait until this member is admitted again.
+            (Fetched::Full(_), Some(_)) if !is_rejoin && !self.has_synced() => return,
+            (Fetched::Full(inventory), set_back) => {
+                let own = Arc::make_mut(state);
+                let update = match set_back {
+                    Some(set_back) => own.catch_up(&inventory, &set_back, now.wall),
+                    None if is_rejoin => own.join_cluster(&inventory, now.wall),
+                    None => own.merge_full_state(&inventory),
+                };
+                let writes = update.new_writes().to_vec();
+                self.note_caught_up(peer);
+                self.state_updated(update, now);
+                if is_rejoin {
+                    self.become_ready();
+                }
+                self.broadcast_writes(&writes, state.encoding_version());
+            }
+        }
+        self.note_peer_vector(peer, peer_vector, false, state, now);
+    }
+
+    /// Applies the writes of a fetch. Returns whether the state has all of them now.
+    fn deliver_fetched_writes(
+        &mut self,
+        writes: Vec<Write>,
+        peer_vector: &VersionVector,
+        state: &mut Arc<ClusterState>,
+        now: Now,
+    ) -> bool {
+        let mut held_back_writes = vec![];
+        let mut is_complete = true;
+        for write in writes {
+            match self.receive_write(write, state, now) {
+                DeliveryOutcome::Applied => {}
+                DeliveryOutcome::HeldBack(write) => held_back_writes.push(write),
+                DeliveryOutcome::Dropped => is_complete = false,
+            }
+        }
+        self.deliver_ready_writes(state, now);
+        is_complete && self.deliver_held_back_writes(held_back_writes, peer_vector, state, now)
     }
 }

@@ -30,10 +30,15 @@ impl Gossip {
         &mut self,
         sender: NodeId,
         range: BroadcastRange,
-        payload: BroadcastPayload,
+        mut payload: BroadcastPayload,
         state: &mut Arc<ClusterState>,
         now: Now,
     ) {
+        // The sender may have been set back. If not, the exchange that shows this also brings its writes.
+        if self.doubted_peers.contains(&sender) {
+            payload.writes.clear();
+            payload.announcements.clear();
+        }
         // An announcement promises that its sender has the write. So this member forwards an announcement only once it has the write
         // itself.
         let (known, missing): (Vec<Dot>, Vec<Dot>) =

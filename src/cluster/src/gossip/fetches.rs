@@ -29,12 +29,10 @@ pub(super) struct Fetch {
     started_at: MonotonicTime,
     /// Whether this member joins the cluster again by this fetch.
     pub(super) is_rejoin: bool,
-    /// Whether one of its writes was deferred: the state could not apply it yet.
-    pub(super) is_incomplete: bool,
     /// Whether to fetch again, because of an announcement that arrived after the start.
     pub(super) needs_refetch: bool,
-    /// Received writes that are held back. They are applied together at the end.
-    pub(super) held_back_writes: Vec<Write>,
+    /// The received writes. They are applied at the end, as only that shows whether their sender was set back.
+    pub(super) writes: Vec<Write>,
 }
 
 /// An announcement for a write that this member does not have yet.
@@ -53,13 +51,8 @@ impl Fetches {
             fetch.needs_refetch |= fetch.started_at < now;
             return false;
         }
-        let fetch = Fetch {
-            started_at: now,
-            is_rejoin: false,
-            is_incomplete: false,
-            needs_refetch: false,
-            held_back_writes: vec![],
-        };
+        let fetch =
+            Fetch { started_at: now, is_rejoin: false, needs_refetch: false, writes: vec![] };
         self.active.insert(peer, fetch);
         true
     }
@@ -79,17 +72,10 @@ impl Fetches {
         !self.active.is_empty()
     }
 
-    /// Marks a fetch as incomplete, as one of its writes was deferred.
-    pub(super) fn mark_incomplete(&mut self, peer: NodeId) {
+    /// Keeps writes until the end of a fetch.
+    pub(super) fn keep_writes(&mut self, peer: NodeId, mut writes: Vec<Write>) {
         if let Some(fetch) = self.active.get_mut(&peer) {
-            fetch.is_incomplete = true;
-        }
-    }
-
-    /// Keeps a write until the end of a fetch.
-    pub(super) fn keep_write(&mut self, peer: NodeId, write: Write) {
-        if let Some(fetch) = self.active.get_mut(&peer) {
-            fetch.held_back_writes.push(write);
+            fetch.writes.append(&mut writes);
         }
     }
 

@@ -20,6 +20,8 @@ pub enum Input {
     Fetched(NodeId, Vec<Write>),
     /// A fetch has ended; `None` if it failed.
     FetchEnded(NodeId, Option<Fetched>),
+    /// A member has let this one reconnect, and has sent its state.
+    Reconnected(NodeId, Box<WholeState>),
     /// Probe these members now.
     ProbeMembers(Vec<NodeId>),
     /// Probe this member at once, as it did not answer another request.
@@ -28,6 +30,15 @@ pub enum Input {
     Leave,
     /// Time has passed.
     Tick,
+}
+
+/// The whole state of a member, as it sends it to one that reconnects.
+#[derive(Clone, Debug)]
+pub struct WholeState {
+    /// All its live writes.
+    pub writes: Vec<Write>,
+    /// Its inventory.
+    pub inventory: Inventory,
 }
 
 /// The result of a fetch, with the sender's version vector.
@@ -42,6 +53,14 @@ pub enum Fetched {
 }
 
 impl Fetched {
+    /// The version vector of the sender.
+    pub(super) fn version_vector(&self) -> &VersionVector {
+        match self {
+            Self::Delta(vector) | Self::Partial(vector, _) => vector,
+            Self::Full(inventory) => inventory.version_vector(),
+        }
+    }
+
     /// The result for a member that does not read these writes. `None` for a full state: it can be merged only if every
     /// write was read.
     #[must_use]

@@ -22,12 +22,15 @@ const STREAM_INFO: &[u8] = b"fizz stream v1";
 const SECRETS_INFO: &[u8] = b"fizz secrets v1";
 const GENERATION_INFO: &[u8] = b"fizz generated secrets v1";
 
+/// The info string of the key for reconnecting, which is derived from the key of the certificate authority.
+const RECONNECT_INFO: &[u8] = b"fizz reconnect v1";
+
 /// The info string of a member's datagram keys, which are derived from the gossip key.
 const DATAGRAM_INFO: &[u8] = b"fizz gossip datagram v1";
 
-/// The maximum number of roots to keep; both sides of a partition may have created many. A member that was disconnected
-/// since the oldest one was dropped cannot connect any more.
-const ROOTS_MAX: usize = 32;
+/// The maximum number of roots to keep. They are kept for a member that is absent while the key is rotated, and as long
+/// as they wrap secrets.
+const ROOTS_MAX: usize = 1_024;
 
 /// The number of bits of an epoch that are a hash of its root. If both sides of a partition rotate the root, they get
 /// equal epochs for two roots only once in 65,536 times.
@@ -186,6 +189,13 @@ pub(super) fn entry_key(root: &Key) -> Key {
     expand(&**root, &[ENTRY_INFO])
 }
 
+/// The key with which a member that has no current root opens a stream. No rotation changes it, so former members have
+/// it, too, and it proves nothing but that its holder once was a member.
+#[must_use]
+pub fn reconnect_key(authority_key: &Key) -> Key {
+    expand(&**authority_key, &[RECONNECT_INFO])
+}
+
 /// Derives a key by HKDF-SHA-256. There is no salt, as the input is random or derived from random bits.
 ///
 /// A key is as long as the first block of the expansion, which is the HMAC of the info and a 1 under the extracted key.
@@ -215,14 +225,14 @@ mod tests {
     #[test]
     fn the_newest_key_encrypts_and_the_oldest_excess_key_is_dropped() {
         let mut keyring = Keyring::new(Epoch(1), key(1));
-        (2..50).for_each(|number| keyring.add(Epoch(number), key(7)));
-        assert_eq!((keyring.newest(), keyring.0.len()), (Epoch(49), ROOTS_MAX));
+        (2..1_050).for_each(|number| keyring.add(Epoch(number), key(7)));
+        assert_eq!((keyring.newest(), keyring.0.len()), (Epoch(1_049), ROOTS_MAX));
         keyring.add(Epoch(48), key(9));
         assert_eq!(*keyring.0[&Epoch(48)], [7; 32], "a root of an epoch never changes");
-        keyring.forget_before(Epoch(99));
+        keyring.forget_before(Epoch(9_999));
         assert_eq!(
             (keyring.newest(), keyring.0.len()),
-            (Epoch(49), 1),
+            (Epoch(1_049), 1),
             "the newest root always stays"
         );
     }

@@ -3,38 +3,69 @@
 
 use std::collections::BTreeSet;
 
-use fizz_model::{CLOCK_ERROR_MAX, NodeId, NodeState, Now};
+use fizz_model::{NodeId, NodeState, Now, WallTime};
 
 use super::{
     Gossip,
     clock::Clock,
     output::Output,
     packet::{AckPayload, BroadcastPayload, Packet},
+    peer_clocks::error_from_median,
 };
 use crate::{
-    state::ClusterState,
+    state::{ClusterState, EncodingVersion},
     swim::{self, Incarnation, MessageKind},
 };
 
+/// The releases that read this encoding version know [`Packet::Time`].
+const TIME_PACKETS: EncodingVersion = EncodingVersion(16);
+
 impl Gossip {
-    /// The offset of this node's wall clock from the median clock of its reachable peers, in milliseconds. `None` with
-    /// fewer than two peers, as a single other clock may be the wrong one.
+    /// How far this node's wall clock is ahead of the median of all reachable members' clocks, in milliseconds. `None`
+    /// with fewer than two peers, as a single other clock may be the wrong one.
     #[must_use]
     pub fn clock_error(&self) -> Option<i64> {
-        let is_reachable = |node: &&NodeId| self.swim.state(**node) == Some(NodeState::Alive);
-        let reachable = self.clock_offsets.iter().filter(|(id, _)| is_reachable(id));
-        let mut offsets: Vec<i64> = reachable.map(|(_, offset)| *offset).collect();
-        offsets.sort_unstable();
-        (offsets.len() >= 2).then(|| -offsets[offsets.len() / 2])
+        error_from_median(self.clock_offsets().collect())
     }
 
-    /// Measures the offset of a peer's clock by its ack, unless the round trip took too long to tell.
-    pub(super) fn update_clock_offset(&mut self, peer: NodeId, clock: Clock, now: Now) {
+    /// How far the clocks of the reachable peers are ahead of this node's, in milliseconds.
+    pub fn clock_offsets(&self) -> impl Iterator<Item = i64> {
+        let is_reachable = |node: NodeId| self.swim.state(node) == Some(NodeState::Alive);
+        let reachable = self.peer_clocks.offsets().filter(move |(id, _)| is_reachable(*id));
+        reachable.map(|(_, offset)| offset)
+    }
+
+    /// Reads a peer's clock from its ack, and asks for the whole time if that is not enough.
+    pub(super) fn read_clock(
+        &mut self,
+        peer: NodeId,
+        clock: Clock,
+        state: &ClusterState,
+        now: Now,
+    ) {
         let Some(ping_sent_at) = self.swim.last_acked_ping(peer) else { return };
-        let round_trip = now.monotonic - ping_sent_at;
-        let offset = clock.offset_beyond_round_trip(now.wall.0, round_trip.0);
-        if offset != 0 || round_trip <= CLOCK_ERROR_MAX {
-            self.clock_offsets.insert(peer, offset);
+        let reading = (clock, now.monotonic - ping_sent_at);
+        let can_ask = state.nodes().get(&peer).is_some_and(|node| {
+            node.encoding_version_max().min(state.encoding_version_max()) >= TIME_PACKETS
+        });
+        if self.peer_clocks.record_ack(peer, reading, can_ask, now) {
+            self.outputs
+                .push(Output::Send(peer, Packet::Time { wall: now.wall, wants_reply: true }));
+        }
+    }
+
+    /// Handles a peer's whole time.
+    pub(super) fn handle_time(
+        &mut self,
+        peer: NodeId,
+        wall: WallTime,
+        wants_reply: bool,
+        now: Now,
+    ) {
+        self.peer_clocks.record_time(peer, wall, now);
+        if wants_reply {
+            let reply = Packet::Time { wall: now.wall, wants_reply: false };
+            self.outputs.push(Output::Send(peer, reply));
         }
     }
 
@@ -53,12 +84,14 @@ impl Gossip {
             let writer = record.map(|node| (node.writer, Incarnation(node.incarnation)));
             if self.writers.get(&id).copied() != writer {
                 self.acknowledged_vectors.remove(&id);
+                self.peer_clocks.forget(id);
+                self.lags.forget(id);
             }
             match writer {
                 Some(writer) => drop(self.writers.insert(id, writer)),
                 None => {
                     self.writers.remove(&id);
-                    self.clock_offsets.remove(&id);
+                    self.doubted_peers.remove(&id);
                 }
             }
             match record.filter(|node| node.is_member()) {
@@ -90,6 +123,11 @@ impl Gossip {
                     );
                 }
                 swim::Output::StateChanged(id, state) => {
+                    if state == NodeState::Dead {
+                        self.doubted_peers.insert(id);
+                        self.peer_clocks.forget(id);
+                        self.lags.forget(id);
+                    }
                     self.outputs.push(Output::MemberChanged(id, state))
                 }
             }

@@ -22,8 +22,12 @@ mod membership;
 mod dissemination;
 mod delivery;
 mod keyring;
+mod lag;
 mod packet;
 mod packet_codec;
+mod peer_clocks;
+mod reconnect;
+mod reconnect_schedule;
 mod seal;
 mod broadcast_range;
 mod secret;
@@ -42,14 +46,17 @@ use std::{
 pub use broadcast::{FAN_OUT, REDUNDANCY, broadcast_targets, fragment};
 pub use broadcast_range::BroadcastRange;
 pub use clock::Clock;
-pub use input::{Fetched, Input};
-pub use keyring::{Epoch, Key, Keyring};
+pub use input::{Fetched, Input, WholeState};
+pub use keyring::{Epoch, Key, Keyring, reconnect_key};
+pub use lag::LAG_MAX;
 pub use output::Output;
 pub use packet::{
     AckPayload, BroadcastPayload, BucketDigest, BucketVersions, PACKET_BYTES_MAX, Packet,
 };
 pub use packet_codec::PacketError;
-pub use seal::{AuthorizedSender, PacketOpener, PacketSealer, RejectReason, SEAL_BYTES};
+pub use seal::{
+    AuthorizedSender, DatagramNumber, PacketOpener, PacketSealer, RejectReason, SEAL_BYTES,
+};
 pub use secret::ClusterSecret;
 pub use stream_messages::{
     JoinRequest, JoinResponse, SyncRequest, SyncResponse, SyncStep, Welcome,
@@ -65,6 +72,9 @@ use crate::{
 use exchange::{ExchangeId, Exchanges, UndeliveredWrites};
 use fetches::Fetches;
 use hold_back::HoldBack;
+use lag::Lags;
+use peer_clocks::PeerClocks;
+use reconnect_schedule::ReconnectSchedule;
 use startup_phase::{STARTUP_INTERVAL, StartupPhase, startup_phase_of};
 
 /// The shortest time between two exchanges that this member starts.
@@ -84,8 +94,12 @@ pub struct Gossip {
     acknowledged_vectors: BTreeMap<NodeId, Arc<VersionVector>>,
     /// For each member: the id under which it numbers its writes, and its SWIM incarnation when it started.
     writers: BTreeMap<NodeId, (WriterId, Incarnation)>,
-    /// The offsets of others' clocks from this one, in milliseconds.
-    clock_offsets: BTreeMap<NodeId, i64>,
+    /// The members whose writes are not accepted in exchanges until their version vector shows that they were not set
+    /// back, or have caught up.
+    doubted_peers: BTreeSet<NodeId>,
+    peer_clocks: PeerClocks,
+    lags: Lags,
+    reconnect_schedule: ReconnectSchedule,
     /// The digest of the durable state.
     durable_digest: Digest,
     /// Whether others may use this member's version vector to garbage-collect tombstones.
@@ -102,6 +116,8 @@ pub struct Gossip {
     reported_last_write: BTreeSet<NodeId>,
     /// The number of this member's last write on disk when it started.
     last_own_write: u64,
+    /// The state on disk when this member started, unless the others have shown that it was not restored.
+    state_at_start: Option<Arc<ClusterState>>,
     has_left: bool,
     outputs: Vec<Output>,
 }
@@ -119,6 +135,7 @@ impl Gossip {
     ) -> Self {
         let mut gossip = Self {
             me,
+            reconnect_schedule: ReconnectSchedule::new(&config, now.monotonic),
             swim: Swim::new(me, incarnation, config, seed, now),
             random: Random::new(!seed),
             exchanges: Exchanges::default(),
@@ -126,7 +143,9 @@ impl Gossip {
             hold_back: HoldBack::default(),
             acknowledged_vectors: BTreeMap::new(),
             writers: BTreeMap::new(),
-            clock_offsets: BTreeMap::new(),
+            doubted_peers: BTreeSet::new(),
+            peer_clocks: PeerClocks::default(),
+            lags: Lags::default(),
             durable_digest: state.digest(),
             allows_tombstone_gc: false,
             last_change_at: now.monotonic,
@@ -136,6 +155,7 @@ impl Gossip {
             synced_with: BTreeSet::new(),
             reported_last_write: BTreeSet::new(),
             last_own_write: state.version_vector().last_sequence(state.writer_id()),
+            state_at_start: Some(Arc::new(state.clone())),
             has_left: false,
             outputs: vec![],
         };
@@ -149,19 +169,24 @@ impl Gossip {
         if self.has_left {
             return vec![];
         }
+        self.peer_clocks.follow_own_clock(now);
         match input {
             Input::Packet(sender, packet) => self.handle_packet(sender, packet, state, now),
             Input::Wrote(writes) => self.broadcast_writes(&writes, state.encoding_version()),
             Input::MembersChanged(nodes) => self.members_changed(&nodes, state, now),
-            Input::Fetched(peer, writes) => self.handle_fetched_writes(peer, writes, state, now),
+            Input::Fetched(peer, writes) => self.fetches.keep_writes(peer, writes),
             Input::FetchEnded(peer, fetched) => self.handle_fetch_end(peer, fetched, state, now),
+            Input::Reconnected(peer, whole) => self.handle_reconnection(peer, *whole, state, now),
             Input::Leave => {
                 self.handle_swim(swim::Input::Leave, now);
                 self.has_left = true;
             }
             Input::ProbeMembers(nodes) => self.handle_swim(swim::Input::ProbeMembers(nodes), now),
             Input::ProbeNow(node) => self.handle_swim(swim::Input::ProbeNow(node), now),
-            Input::Tick => self.handle_swim(swim::Input::Tick, now),
+            Input::Tick => {
+                self.handle_swim(swim::Input::Tick, now);
+                self.reconnect_if_due(now);
+            }
         }
         self.advance_startup(state, now);
         self.forward_fetched_announcements(state);
@@ -205,6 +230,11 @@ impl Gossip {
         self.acknowledged_vectors.get(&node)
     }
 
+    /// Each member that has lacked writes for [`LAG_MAX`], with a member that has them. One of the two is this member.
+    pub fn lagging_members(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
+        self.lags.overdue(self.me)
+    }
+
     fn handle_packet(
         &mut self,
         sender: NodeId,
@@ -238,6 +268,7 @@ impl Gossip {
                 }
             }
             Packet::CompareReply { number, versions, needs_stream, last_seen_of_receiver } => {
+                self.reconnect_schedule.note_answer(now.monotonic);
                 self.reported_last_write.insert(sender);
                 self.detect_own_lost_writes(last_seen_of_receiver);
                 let exchange_id = ExchangeId::initiated_here(sender, number);
@@ -269,6 +300,7 @@ impl Gossip {
                 let output = self.exchanges.handle_use_stream(sender, number);
                 self.apply_exchange_output(sender, output, state, now);
             }
+            Packet::Time { wall, wants_reply } => self.handle_time(sender, wall, wants_reply, now),
         }
     }
 
@@ -289,7 +321,8 @@ impl Gossip {
         // A late ack to an earlier ping is not used for the clocks, as the time of that ping is no longer known.
         let is_timely = self.swim.last_acked_ping(sender) != previous_ack;
         if is_timely && let Some(ack_payload) = ack_payload {
-            self.update_clock_offset(sender, ack_payload.clock, now);
+            self.reconnect_schedule.note_answer(now.monotonic);
+            self.read_clock(sender, ack_payload.clock, state, now);
         }
         let may_compare =
             self.last_exchange_at.is_none_or(|time| now.monotonic - time >= EXCHANGE_INTERVAL);

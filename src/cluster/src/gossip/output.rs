@@ -21,6 +21,11 @@ pub enum Output {
     /// Others have more writes of this member than it has itself: its data directory was restored from a backup. It
     /// must take a new writer id, under which it numbers its writes, so that no number is used twice.
     RestoredFromBackup,
+    /// Too few members have answered since the start to rule out a restore. This member must take a new writer id before
+    /// it writes, but need not join again.
+    RestorePossible,
+    /// Prove this member's identity to one that does not answer, as it may reject this member's datagrams.
+    Reconnect(NodeId),
     /// Join the cluster again through another member, which admits this one under its new writer id, and fetch the
     /// whole state.
     Rejoin(NodeId),

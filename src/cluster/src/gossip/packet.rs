@@ -1,6 +1,6 @@
 //! The packets of the gossip protocol.
 
-use fizz_model::NodeId;
+use fizz_model::{NodeId, WallTime};
 
 use super::{broadcast_range::BroadcastRange, clock::Clock};
 use crate::{
@@ -73,6 +73,13 @@ pub enum Packet {
         /// The number of the exchange.
         number: u16,
     },
+    /// The sender's whole wall clock, of which acks have only the last bits.
+    Time {
+        /// The time on the sender's clock.
+        wall: WallTime,
+        /// Whether the receiver is to answer with its own time.
+        wants_reply: bool,
+    },
 }
 
 /// What an ack carries besides the SWIM message.
@@ -135,7 +142,7 @@ impl Packet {
                 }
             }
             Self::Writes { number, .. } => Self::UseStream { number },
-            Self::Compare { .. } | Self::UseStream { .. } => self,
+            Self::Compare { .. } | Self::UseStream { .. } | Self::Time { .. } => self,
         }
     }
 
@@ -155,7 +162,8 @@ impl Packet {
             Self::Compare { .. }
             | Self::CompareReply { .. }
             | Self::Writes { .. }
-            | Self::UseStream { .. } => {}
+            | Self::UseStream { .. }
+            | Self::Time { .. } => {}
         }
         packet
     }

@@ -5,7 +5,7 @@
 //! before it is decoded. So only packets of the cluster's nodes are decoded at all. Decoding never panics, and
 //! allocates at most 1 MiB for a length that a packet only claims.
 
-use fizz_model::NodeId;
+use fizz_model::{NodeId, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -67,6 +67,7 @@ enum PacketForm {
     CompareReply(u16, BucketVersionsForm, bool, u64),
     Writes(u16, bool, u16, u16, Option<BucketVersionsForm>, Vec<Vec<u8>>),
     UseStream(u16),
+    Time(u64, bool),
 }
 
 impl From<&Packet> for PacketForm {
@@ -130,6 +131,7 @@ impl From<&Packet> for PacketForm {
                 )
             }
             Packet::UseStream { number } => Self::UseStream(*number),
+            Packet::Time { wall, wants_reply } => Self::Time(wall.0, *wants_reply),
         }
     }
 }
@@ -187,6 +189,7 @@ impl From<PacketForm> for Packet {
                 Self::Writes { number, to_initiator, index, packet_count, versions, writes }
             }
             PacketForm::UseStream(number) => Self::UseStream { number },
+            PacketForm::Time(wall, wants_reply) => Self::Time { wall: WallTime(wall), wants_reply },
         }
     }
 }
@@ -340,6 +343,7 @@ mod tests {
                 writes,
             },
             Packet::UseStream { number: 2 },
+            Packet::Time { wall: WallTime(1_780_000_000_000), wants_reply: true },
         ]
     }
 
@@ -369,6 +373,7 @@ mod tests {
             format!("0702{versions}00ac02"),
             format!("080201000101{versions}0102aabb"),
             "0902".to_owned(),
+            "0a80909282e73301".to_owned(),
         ];
         assert_eq!(samples().iter().map(hex).collect::<Vec<_>>(), golden);
     }

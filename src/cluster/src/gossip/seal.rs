@@ -18,6 +18,7 @@ use chacha20poly1305::{
     aead::{Aead, Payload},
 };
 use fizz_model::NodeId;
+use serde::{Deserialize, Serialize};
 
 use super::{
     keyring::{Epoch, Keyring},
@@ -78,12 +79,21 @@ pub struct AuthorizedSender {
     pub epoch: Epoch,
 }
 
+/// The place of a datagram among those of its sender. A receiver rejects those that are far before the last one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DatagramNumber {
+    /// The sender's incarnation.
+    pub incarnation: u32,
+    /// The count within that incarnation.
+    pub count: u64,
+}
+
 /// Seals the packets that this member sends.
 #[derive(Debug)]
 pub struct PacketSealer {
     me: NodeId,
     incarnation: u32,
-    /// The number of datagrams sealed so far.
+    /// The count of the last datagram.
     count: u64,
     ciphers: BTreeMap<Epoch, Cipher>,
 }
@@ -127,6 +137,21 @@ impl PacketSealer {
     #[must_use]
     pub fn new(me: NodeId, incarnation: u32) -> Self {
         Self { me, incarnation, count: 0, ciphers: BTreeMap::new() }
+    }
+
+    /// Lets the count begin at a random number in the lower half of its range. A data directory that is restored from a
+    /// backup may repeat an incarnation, and then still repeats no nonce.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_random_count(self, random: u64) -> Self {
+        Self { count: random % (COUNT_MAX / 2), ..self }
+    }
+
+    /// The number of the last datagram that was sealed.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn last_number(&self) -> DatagramNumber {
+        DatagramNumber { incarnation: self.incarnation, count: self.count }
     }
 
     /// Seals a packet for one member, with the key of an epoch. `None` if the key is missing, if the packet is too
@@ -210,6 +235,14 @@ impl PacketOpener {
     #[must_use]
     pub fn epoch_of(&self, node: NodeId) -> Option<Epoch> {
         self.senders.get(&node).map(|sender| sender.epoch)
+    }
+
+    /// The highest number among a member's datagrams that were opened with the key of this epoch.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn last_number_of(&self, node: NodeId, epoch: Epoch) -> Option<DatagramNumber> {
+        let sender = self.senders.get(&node).filter(|sender| sender.epoch == epoch)?;
+        Some(DatagramNumber { incarnation: sender.incarnation, count: sender.window.latest })
     }
 
     /// The sender that a datagram claims, unverified. `known_senders` is as in [`PacketOpener::open`].

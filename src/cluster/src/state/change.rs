@@ -90,6 +90,11 @@ macro_rules! derive_enums {
             pub(super) fn changed_record(&self) -> Option<ChangedRecord<'_>> {
                 match self { $(Self::$Kind $(($key))? => $changed,)* }
             }
+
+            /// The change that removes the record.
+            pub(super) fn into_removal(self) -> Change {
+                match self { $(Self::$Kind $(($key))? => Change::$Kind($($key,)? None),)* }
+            }
         }
 
         impl Collection {

@@ -34,6 +34,13 @@ pub struct Stamp {
     pub writer: WriterId,
 }
 
+impl Stamp {
+    /// Whether its time is further ahead than a correct hybrid clock can be.
+    pub(super) fn is_in_future(self, now: WallTime) -> bool {
+        self.wall.0 > now.0.saturating_add(LEAD_MS_MAX)
+    }
+}
+
 /// A hybrid logical clock (Kulkarni et al., 2014, figure 5).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HybridClock {

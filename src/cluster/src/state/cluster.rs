@@ -104,6 +104,10 @@ impl ClusterState {
         let next =
             current.and_then(|stamp| Some(Stamp { count: stamp.count.checked_add(1)?, ..stamp }));
         let stamp = match next {
+            // A time from a wrong clock would let this write win over every user's until that time has come.
+            Some(next) if next.is_in_future(now) => {
+                Stamp { writer: self.writer, ..Stamp::default() }
+            }
             Some(next) => Stamp { writer: self.writer, ..next },
             None => self.stamp(now, &mut update),
         };

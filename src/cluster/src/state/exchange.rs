@@ -149,7 +149,7 @@ impl ClusterState {
 
     /// The values that [`join_cluster`](Self::join_cluster) writes again: the latest write of each map key that has a
     /// value here that the sender has not seen, and no value there.
-    fn unknown_values(&self, sender: &Inventory) -> Vec<Write> {
+    pub(super) fn unknown_values(&self, sender: &Inventory) -> Vec<Write> {
         let live = self.context.live().iter();
         let unseen = live.filter(|(dot, record_key)| {
             record_key.collection().is_map() && !sender.has_seen(**dot)
@@ -167,7 +167,7 @@ impl ClusterState {
         unknown
     }
 
-    fn merge_inventory(&mut self, sender: &Inventory, update: &mut StateUpdate) {
+    pub(super) fn merge_inventory(&mut self, sender: &Inventory, update: &mut StateUpdate) {
         let live = self.context.live().iter();
         let is_superseded = |dot: &Dot| sender.seen.contains(*dot) && !sender.live.contains(dot);
         let superseded: Vec<(Dot, RecordKey)> = live

@@ -37,6 +37,7 @@ mod records;
 pub mod released;
 mod released_findings;
 mod released_forms;
+mod set_back;
 mod standby;
 mod update;
 #[cfg(test)]
@@ -61,6 +62,7 @@ pub use journal::StateChanges;
 pub use lww_map::LwwMap;
 pub use or_set::OrSet;
 pub use records::*;
+pub use set_back::SetBack;
 pub use standby::StandbyCopy;
 pub use unreadable_writes::{UnreadableWrites, decode_writes};
 pub use update::{ApplyOutcome, StateUpdate};

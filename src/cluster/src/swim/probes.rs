@@ -257,7 +257,7 @@ impl Swim {
                     sender,
                     MessageKind::Ack { probe_number, incarnation: local_incarnation },
                 );
-                self.member_alive(sender, incarnation, now);
+                self.ping_received(sender, incarnation, now);
             }
             MessageKind::Ack { probe_number, incarnation } => {
                 self.handle_ack(sender, probe_number, incarnation, now)

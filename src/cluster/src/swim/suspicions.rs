@@ -83,6 +83,17 @@ impl Swim {
         }
     }
 
+    /// Handles a member's ping as a sign of life, unless the member is unreachable and has not refuted that. Such a
+    /// member may receive nothing, and must be declared dead although it keeps sending.
+    pub(super) fn ping_received(&mut self, node: NodeId, incarnation: Incarnation, now: Now) {
+        let is_unrefuted = self.members.get(node).is_some_and(|member| {
+            member.state == NodeState::Unreachable && incarnation <= member.incarnation
+        });
+        if !is_unrefuted {
+            self.member_alive(node, incarnation, now);
+        }
+    }
+
     /// Refutes a claim about this member by a higher incarnation, unless the present one is higher already.
     pub(super) fn refute(&mut self, claimed: Incarnation) {
         if claimed < self.incarnation {

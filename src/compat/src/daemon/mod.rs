@@ -5,6 +5,7 @@ pub mod config;
 pub mod doctor;
 mod settings;
 pub mod socket;
+pub mod stream;
 
 use std::process::ExitCode;
 

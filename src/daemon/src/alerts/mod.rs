@@ -1,6 +1,7 @@
 //! Watches for problems, and sends notifications about them. `fizz_alerts` makes the decisions.
 
 mod channels;
+pub(crate) mod expiries;
 mod http_client;
 mod oom_kills;
 mod ports;
@@ -173,6 +174,7 @@ impl AlertManager {
     fn assess(&self, view: &NodeView, facts: &LocalFacts, now: WallTime) -> Assessment {
         let mut evidence = self.evidence.lock();
         evidence.record_tasks(self.activities.states());
+        evidence.record_disk_stall(self.admin.disk_stall());
         evidence.record_gateway(self.federation.gateway());
         for (id, count) in evidence.advance(view, now) {
             let Some(container) = view.state.container(id) else { continue };

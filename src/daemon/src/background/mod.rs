@@ -14,6 +14,7 @@ use tokio::{
 
 use crate::{
     alerts::AlertManager,
+    alerts::expiries::Expiries,
     certificate_manager::{CertificateManager, CertificateStore},
     containers::{
         bridged_hosts::BridgedHosts,
@@ -40,6 +41,7 @@ use crate::{
     reboot::Rebooter,
     services::Services,
     tasks::Tasks,
+    timekeeping::Timekeeper,
     upgrade::{self, PendingCandidate, Upgrader},
 };
 use registry::Registry;
@@ -142,6 +144,7 @@ impl Background {
         run.task("upgrade", LONG, |it| Upgrader::new(services, candidate).run(it));
         run.task("duplicates", SHORT, |it| duplicate::watch(Arc::clone(&services.admin), it));
         run.task("federation", SHORT, |it| self.gateway.run(views(), it));
+        run.task("proven time", SHORT, |it| Timekeeper::new(services).run(it));
         run.task("free memory", SHORT, allocator::release_periodically);
         if config.http.enabled {
             run.server("console", http::console::run(views(), client_sender, console_sender));
@@ -166,6 +169,7 @@ fn watch_problems(
     run.task("doctor", SHORT, |it| {
         Doctor::for_daemon(services).watch(services.evidence.clone(), it)
     });
+    run.task("expiries", SHORT, |it| Expiries::new(services).watch(it));
     run.task("ports", SHORT, |it| alerts().watch_ports(it));
     run.duty("monitors", Arc::new(Monitors::new(services, run.tasks)));
     run.task("oom kills", SHORT, |it| alerts().watch_oom_kills(it));

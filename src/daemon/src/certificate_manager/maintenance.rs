@@ -17,16 +17,15 @@ pub(super) async fn run(store: &CertificateStore, host: &HostName) {
     if !view.maintains_certificate(host) {
         return;
     }
-    let source =
-        view.certificate_needs(store.clock.now().wall).remove(host).map(|need| need.source);
+    let now = view.deletion_time(store.clock.now());
+    let source = view.certificate_needs(now).remove(host).map(|need| need.source);
     drop(view);
     let request = match (source, &record.issued) {
         (Some(CertificateSource::Ordered(Issuer::Acme { .. })), Some(issued)) => {
             suggested_renewal(store, &key, issued).await
         }
         (Some(CertificateSource::Ordered(_)), _) => None,
-        (_, _) => is_removable(&record, store.clock.now().wall)
-            .then(|| CertificateRequest::Remove(key.clone())),
+        (_, _) => is_removable(&record, now).then(|| CertificateRequest::Remove(key.clone())),
     };
     if let Some(request) = request
         && let Err(error) = store.request(request).await

@@ -63,6 +63,9 @@ impl api::PullTimes for PullTimes {
 
     fn last_pull<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Option<WallTime>> {
         let image = image.to_owned();
-        Box::pin(async move { self.with_store(move |store| store.last_pull(&image)).await? })
+        Box::pin(async move {
+            let time = self.with_store(move |store| store.last_pull(&image)).await?;
+            time.filter(|time| !time.is_far_ahead_of(self.clock.now().wall))
+        })
     }
 }

@@ -73,7 +73,7 @@ fn create_test_map() -> Result<(), String> {
 }
 
 /// Whether the kernel's clock is synchronised.
-pub(super) fn is_clock_synchronized() -> FactResult<bool> {
+pub(crate) fn is_clock_synchronized() -> FactResult<bool> {
     // SAFETY: the struct has only integers, for which zero is valid. `modes` is zero, so that nothing is changed.
     let mut clock: libc::timex = unsafe { std::mem::zeroed() };
     // SAFETY: the pointer is valid for writes until the call returns.

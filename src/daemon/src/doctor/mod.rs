@@ -10,11 +10,14 @@ mod federation;
 mod http;
 mod machine;
 mod network;
+mod peer_facts;
 mod peers;
 mod routine;
 mod screening;
 mod volumes;
 mod watch;
+
+pub(crate) use machine::is_clock_synchronized;
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -27,6 +30,8 @@ use fizz_wire as wire;
 use futures_util::future::BoxFuture;
 use rand_core::{OsRng, RngCore};
 use tokio::sync::mpsc;
+
+use peer_facts::PeerFacts;
 
 use super::{
     args::DaemonArgs,
@@ -145,7 +150,9 @@ impl Doctor {
         let ahead_ms = self.daemon.as_ref().and_then(DaemonChecks::clock_error_ms);
         Facts {
             ports: port_holders::inspect(config, self.mesh_mode()),
-            peers,
+            peers: peers.examined,
+            unexamined_peers: peers.unexamined,
+            disk_stall: self.daemon.as_ref().and_then(|daemon| daemon.admin.disk_stall()),
             mtu,
             wireguard,
             bpf: machine::bpf_facts(ingress_degraded),
@@ -222,10 +229,10 @@ impl Doctor {
         ))
     }
 
-    async fn peer_facts(&self) -> FactResult<Vec<doctor::Peer>> {
+    async fn peer_facts(&self) -> PeerFacts {
         match &self.daemon {
             Some(daemon) => daemon.peer_facts().await,
-            None => Err("checking other nodes requires the daemon".to_owned()),
+            None => PeerFacts::unknown("checking other nodes requires the daemon"),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use fizz_api as api;
 use fizz_cluster::topology::is_behind_nat;
-use fizz_doctor::{FactResult, MeshPath, Peer, PeerReport};
+use fizz_doctor::{MeshPath, Peer, PeerReport, UnexaminedPeer};
 use fizz_model::{Millis, MonotonicTime, NodeId, NodeState};
 use fizz_network::echo;
 use fizz_node::{ClusterView, Event, LastContact};
@@ -16,8 +16,12 @@ use fizz_wire as wire;
 use futures_util::{StreamExt, stream};
 use tokio::time::{sleep, timeout};
 
-use super::{DaemonChecks, machine};
-use crate::config::Config;
+use super::{DaemonChecks, machine, peer_facts::PeerFacts};
+use crate::{
+    config::Config,
+    stall,
+    stream::{DialProblem, Purpose},
+};
 
 /// The largest number of members that are checked at the same time.
 const CONCURRENT_CHECKS_MAX: usize = 32;
@@ -38,6 +42,14 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a datagram from another address with a member's identity counts.
 const REPLAY_AGE_MAX: Millis = Millis(60_000);
 
+/// Why a member gave no report.
+enum NoReport {
+    /// It accepted no TCP connection.
+    NotConnected(String),
+    /// It accepted one, so the network is not at fault.
+    Connected(String),
+}
+
 impl DaemonChecks {
     pub(super) fn clock_error_ms(&self) -> Option<i64> {
         self.admin.view().cluster.as_ref()?.clock_error_ms
@@ -56,28 +68,43 @@ impl DaemonChecks {
     }
 
     /// Checks all other members.
-    pub(super) async fn peer_facts(&self) -> FactResult<Vec<Peer>> {
+    pub(super) async fn peer_facts(&self) -> PeerFacts {
         let view = self.admin.view();
         if view.cluster.is_none() {
-            return Err("this node is not in a cluster".to_owned());
+            return PeerFacts::unknown("this node is not in a cluster");
         }
         let state = &view.state;
         let member_ids = state.nodes().iter().map(|(id, _)| *id);
         let peer_ids = member_ids.filter(|id| *id != self.me && !state.has_left(*id));
         let peer_ids: Vec<NodeId> = peer_ids.collect();
-        Ok(self.examine_peers(peer_ids).await)
+        self.examine_peers(peer_ids).await
     }
 
     /// Checks these members.
-    pub(super) async fn examine_peers(&self, peer_ids: Vec<NodeId>) -> Vec<Peer> {
-        let mut peers: Vec<(NodeId, Peer)> = stream::iter(peer_ids)
+    pub(super) async fn examine_peers(&self, peer_ids: Vec<NodeId>) -> PeerFacts {
+        let results: Vec<_> = stream::iter(peer_ids)
             .map(async |id| (id, self.examine_peer(id).await))
             .buffer_unordered(CONCURRENT_CHECKS_MAX)
             .collect()
             .await;
+        if self.admin.disk_stall().is_some() {
+            return PeerFacts::unknown(
+                "other nodes can't be checked while this node's disk does not respond",
+            );
+        }
+        let (mut peers, mut unexamined) = (vec![], vec![]);
+        for (id, result) in results {
+            match result {
+                Ok(peer) => peers.push((id, peer)),
+                Err(why) => {
+                    unexamined.push(UnexaminedPeer { name: self.admin.view().name_of(id), why })
+                }
+            }
+        }
         self.add_handshake_ages(&mut peers).await;
         peers.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
-        peers.into_iter().map(|(_, peer)| peer).collect()
+        unexamined.sort_by(|a, b| a.name.cmp(&b.name));
+        PeerFacts { examined: Ok(peers.into_iter().map(|(_, peer)| peer).collect()), unexamined }
     }
 
     /// Adds the time since the last WireGuard handshake with each peer.
@@ -97,7 +124,8 @@ impl DaemonChecks {
         }
     }
 
-    async fn examine_peer(&self, id: NodeId) -> Peer {
+    /// Fails if the member accepts a connection, but gives no report.
+    async fn examine_peer(&self, id: NodeId) -> Result<Peer, String> {
         self.probe_by_datagram(id).await;
         let address = self.address_of(id);
         let (result, path, ()) = tokio::join!(
@@ -105,6 +133,11 @@ impl DaemonChecks {
             self.mesh_path(id),
             sleep(DATAGRAM_TIMEOUT)
         );
+        let result = match result {
+            Ok(report) => Ok(report),
+            Err(NoReport::NotConnected(why)) => Err(why),
+            Err(NoReport::Connected(why)) => return Err(why),
+        };
         let answers_udp = self.answers_udp(id).await;
         let view = self.admin.view();
         let contact = contact_of(view.cluster.as_ref(), id);
@@ -112,7 +145,7 @@ impl DaemonChecks {
         let status = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
         let name = view.state.nodes().get(&id).map(|node| node.name.to_string());
         let run_id = result.as_ref().ok().map(|(run_id, _)| run_id.clone());
-        Peer {
+        Ok(Peer {
             name: name.unwrap_or_else(|| id.to_string()),
             address,
             state: status.map_or(NodeState::Joining, |status| status.state),
@@ -121,7 +154,7 @@ impl DaemonChecks {
             report: result.map(|(_, report)| report),
             path,
             duplicates: self.find_duplicates(id, run_id, &contact, now).await,
-        }
+        })
     }
 
     /// Whether a member has just answered a ping of the failure detector, or answers one now.
@@ -177,10 +210,10 @@ impl DaemonChecks {
         &self,
         id: NodeId,
         address: Option<SocketAddr>,
-    ) -> FactResult<(String, PeerReport)> {
+    ) -> Result<(String, PeerReport), NoReport> {
         let result = timeout(REPORT_TIMEOUT, self.request_peer_check(id, address)).await;
         let (peer_check, sent, received) = result.unwrap_or_else(|_| {
-            Err(format!("no response within {} s", REPORT_TIMEOUT.as_secs()))
+            Err(NoReport::Connected(format!("no response within {} s", REPORT_TIMEOUT.as_secs())))
         })?;
         // The clock's offset and the round-trip time as in NTP (RFC 5905, section 8).
         let request_offset = to_i64(peer_check.asked_ms) - sent;
@@ -193,7 +226,10 @@ impl DaemonChecks {
                 .heard_ms
                 .is_some_and(|age_ms| Millis(age_ms) <= DATAGRAM_AGE_MAX),
             machine_id_hash: peer_check.machine,
-            overlay: peer_check.overlay.parse().map_err(|_| "its response is invalid")?,
+            overlay: peer_check
+                .overlay
+                .parse()
+                .map_err(|_| NoReport::Connected("its response is invalid".to_owned()))?,
             node_prefix: peer_check.node_prefix,
             ahead_ms: i64::midpoint(request_offset, response_offset),
             round_trip: Millis(round_trip_ms),
@@ -206,11 +242,25 @@ impl DaemonChecks {
         &self,
         id: NodeId,
         address: Option<SocketAddr>,
-    ) -> Result<(wire::PeerCheck, i64, i64), String> {
-        let stream = self.admin.open_api_stream_at(id, address).await?;
+    ) -> Result<(wire::PeerCheck, i64, i64), NoReport> {
+        let address =
+            address.ok_or_else(|| NoReport::NotConnected("its address is unknown".to_owned()))?;
+        let stream = self.admin.dial_member(id, address, Purpose::Api).await.map_err(|error| {
+            let has_no_connection = matches!(
+                error.why,
+                DialProblem::Refused
+                    | DialProblem::ConnectTimeout
+                    | DialProblem::NoRoute(_)
+                    | DialProblem::System(_)
+            );
+            let no_report =
+                if has_no_connection { NoReport::NotConnected } else { NoReport::Connected };
+            no_report(error.to_string())
+        })?;
         let sent = to_i64(self.clock.now().wall.0);
         let path = format!("/v1/nodes/{id}/sight?of={}", self.me);
-        let peer_check = api::get_from_member(stream, &path).await?;
+        let peer_check =
+            api::get_from_member(Box::new(stream), &path).await.map_err(NoReport::Connected)?;
         Ok((peer_check, sent, to_i64(self.clock.now().wall.0)))
     }
 
@@ -222,6 +272,9 @@ impl DaemonChecks {
         let (own_address, _) = mesh_controller.address_and_mtu(self.me);
         let (peer_address, device_mtu) = mesh_controller.address_and_mtu(id);
         let measured_mtu = echo::path_mtu(own_address, peer_address, device_mtu).await;
+        if measured_mtu.as_ref().is_ok_and(|it| it.is_some_and(|bytes| bytes < device_mtu)) {
+            mesh_controller.measure_path_again(id);
+        }
         if let Err(error) = &measured_mtu {
             tracing::debug!(node = %id, %error, "can't send a ping through the mesh");
         }
@@ -267,6 +320,9 @@ impl DaemonChecks {
         self.probe_by_datagram(peer).await;
         sleep(DATAGRAM_TIMEOUT).await;
         self.has_contact(peer, |contact| contact.last_datagram).await;
+        if let Some(stall) = self.admin.disk_stall() {
+            return Err(stall::describe(stall));
+        }
         let view = self.admin.view();
         let cluster = view.cluster.as_ref().ok_or("this node is not in a cluster")?;
         let now = self.clock.now();

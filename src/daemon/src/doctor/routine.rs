@@ -107,7 +107,9 @@ impl Doctor {
             .get(ForwardingSigns::read().await, network::forwarding_facts(mesh.is_some()));
         Facts {
             ports: self.ports_for_a_cluster(daemon, &mut cache.ports).await,
-            peers: Ok(peers),
+            peers: peers.examined,
+            unexamined_peers: peers.unexamined,
+            disk_stall: None,
             mtu,
             wireguard: wireguard.await,
             bpf: cache.bpf.get((), async { machine::bpf_facts(None) }).await,

@@ -60,8 +60,10 @@ impl Recorder {
         clock: Clock,
     ) -> Self {
         let me = view.borrow().me;
+        let views = view.clone();
         let history =
-            History::new(&config.data_dir, me, config.history_bytes_max, move || clock.now().wall);
+            History::new(&config.data_dir, me, config.history_bytes_max, move || clock.now().wall)
+                .with_proven_time(move || views.borrow().deletion_time(clock.now()));
         let name = config.node.name.clone();
         let log_reads = Semaphore::new(LOG_READS_MAX);
         let unsaved_bytes = Arc::new(Semaphore::new(UNSAVED_BYTES_MAX));

@@ -26,6 +26,22 @@ pub(crate) fn advertised(
     Some(SocketAddr::new(ip, listen.port()))
 }
 
+/// The address at which this node listens for other nodes. `0.0.0.0` stands for both IP versions if this node or another
+/// member is reached over IPv6.
+pub(crate) fn listening(
+    settings: &ClusterSettings,
+    state: &ClusterState,
+    me: NodeId,
+) -> SocketAddr {
+    let listen = settings.listen;
+    let members = state.members().filter_map(|(_, node)| node.address);
+    let mut addresses = members.chain(advertised(settings, state, me));
+    let needs_ipv6 = listen.ip() == Ipv4Addr::UNSPECIFIED
+        && addresses.any(|address| address.ip().to_canonical().is_ipv6())
+        && is_local(Ipv6Addr::UNSPECIFIED.into());
+    if needs_ipv6 { SocketAddr::from((Ipv6Addr::UNSPECIFIED, listen.port())) } else { listen }
+}
+
 /// Whether this machine has an address: only then can a socket be bound to it.
 fn is_local(ip: IpAddr) -> bool {
     std::net::UdpSocket::bind(SocketAddr::new(ip, 0)).is_ok()

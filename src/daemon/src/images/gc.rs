@@ -18,7 +18,9 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use crate::{activity::Activity, containers::pull_times::PullTimes, services::Services};
+use crate::{
+    activity::Activity, clock::Clock, containers::pull_times::PullTimes, services::Services,
+};
 
 /// How long an image of the cluster stays after the last deployment that names it.
 const GRACE: Duration = Duration::from_secs(24 * 3600);
@@ -32,6 +34,7 @@ pub(crate) struct ImageCollector {
     runtime: Arc<dyn Runtime>,
     pull_times: Arc<PullTimes>,
     views: watch::Receiver<Arc<NodeView>>,
+    clock: Clock,
     /// How long a pulled image may be unused. `None`: pulled images are never removed.
     keep: Option<Duration>,
 }
@@ -49,6 +52,7 @@ impl ImageCollector {
             runtime: Arc::clone(&services.runtime),
             pull_times: Arc::clone(&services.pull_times),
             views: services.node.views.clone(),
+            clock: services.clock,
             keep: services.config.images.keep,
         }
     }
@@ -69,7 +73,10 @@ impl ImageCollector {
             if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
                 continue;
             }
-            match self.images.collect_garbage(&retained_images(&view.state), GRACE).await {
+            // The store measures ages by the wall clock, which may have jumped ahead.
+            let now = self.clock.now();
+            let grace = GRACE + Duration::from_millis(now.wall.0 - view.deletion_time(now).0);
+            match self.images.collect_garbage(&retained_images(&view.state), grace).await {
                 Ok(collected) if collected.bytes == 0 => {}
                 Ok(collected) => {
                     info!(bytes = collected.bytes, "removed unused cluster images")

@@ -55,7 +55,9 @@ impl Datagrams {
 /// Takes a datagram from the kernel's queue. `None` if it is longer than any that a member sends.
 fn receive(socket: &UdpSocket) -> io::Result<Option<Event>> {
     let mut buffer = [0; PACKET_BYTES_MAX + SEAL_BYTES + 1];
-    let (bytes, from) = socket.recv_from(&mut buffer)?;
+    let (bytes, mut from) = socket.recv_from(&mut buffer)?;
+    // A socket for both IP versions reports an IPv4 source as a mapped IPv6 address.
+    from.set_ip(from.ip().to_canonical());
     Ok((bytes < buffer.len()).then(|| Event::Datagram(from, buffer[..bytes].to_vec())))
 }
 

@@ -10,14 +10,14 @@ use fizz_cluster::{
     gossip::{ClusterSecret, Fetched, JoinRequest, JoinResponse, Key, SyncStep, Token, Welcome},
     state::{Admission, ClusterState, StateUpdate, WriterId},
 };
-use fizz_model::{ClusterId, NodeName, WallTime};
+use fizz_model::{ClusterId, CredentialTextError, NodeName, WallTime};
 use fizz_node::{AdmitNodeRequest, Request};
 use rand_core::{OsRng, RngCore};
 
 use super::{ClusterAdmin, peers::Peers, sync};
 use crate::{
     store::{Credentials, Store},
-    stream::{self, Credential, Peer, Preamble, Purpose, SecureStream},
+    stream::{self, Credential, DialError, DialProblem, Peer, Preamble, Purpose, SecureStream},
 };
 
 /// The largest difference between the clocks of the joining node and its introducer. Smaller differences are reported
@@ -30,6 +30,28 @@ pub(super) enum JoinCredential {
     Token(Token),
     /// The cluster's secret.
     Secret(ClusterSecret),
+}
+
+impl JoinCredential {
+    /// Reads a token, or the cluster's secret.
+    pub(super) fn parse(text: &str) -> Result<Self, CredentialTextError> {
+        if text.trim_start().to_ascii_lowercase().starts_with("fizz-secret-") {
+            text.parse().map(Self::Secret)
+        } else {
+            text.parse().map(Self::Token)
+        }
+    }
+
+    /// What a stream's preamble says about it, and the stream's pre-shared key.
+    pub(super) fn for_stream(&self) -> (Credential, Key) {
+        match self {
+            Self::Token(token) => (Credential::Token(*token.fields()), token.psk()),
+            Self::Secret(secret) => {
+                let cluster = secret.cluster_hash();
+                (Credential::Secret { cluster, epoch: secret.epoch }, secret.psk())
+            }
+        }
+    }
 }
 
 /// Admits a joining node, and sends it the keys and the state. `preamble` is the stream's unencrypted header, which
@@ -47,9 +69,14 @@ pub(super) async fn introduce(
     } else {
         join_request.address
     };
-    match admit(peers, peer, preamble, &join_request, address).await {
-        Ok(()) => {}
-        Err(why) => return sync::send(&mut stream, &JoinResponse::Refused(why)).await,
+    let admitted = async {
+        if address.is_ipv4() == peer_address.is_ipv4() {
+            check_address_family(&peers.admin, address)?;
+        }
+        admit(peers, peer, preamble, &join_request, address).await
+    };
+    if let Err(why) = admitted.await {
+        return sync::send(&mut stream, &JoinResponse::Refused(why)).await;
     }
     let admin = &peers.admin;
     let credentials = admin.credentials().ok_or("this node is not in a cluster")?;
@@ -131,18 +158,11 @@ pub(super) async fn join(
     address: &str,
     join_credential: JoinCredential,
 ) -> Result<String, String> {
-    let (credential, psk): (Credential, Key) = match &join_credential {
-        JoinCredential::Token(token) => (Credential::Token(*token.fields()), token.psk()),
-        JoinCredential::Secret(secret) => {
-            let cluster = secret.cluster_hash();
-            let epoch = secret.epoch;
-            (Credential::Secret { cluster, epoch }, secret.psk())
-        }
-    };
+    let (credential, psk) = join_credential.for_stream();
     let preamble = Preamble { purpose: Purpose::Join, credential };
     let identity = admin.identity();
     let connected = stream::connect(address, preamble, &psk, identity, None).await;
-    let (mut stream, _) = connected.map_err(|error| error.to_string())?;
+    let (mut stream, _) = connected.map_err(|error| describe_dial_error(&error))?;
     let writer = WriterId(OsRng.next_u64());
     let join_request = JoinRequest {
         name: admin.config().node.name.to_string(),
@@ -177,6 +197,30 @@ pub(super) async fn join(
     // The introducer may have closed the stream already.
     let _ = sync::send(&mut stream, &()).await;
     Ok(name)
+}
+
+fn describe_dial_error(error: &DialError) -> String {
+    let is_ipv6 = error.address.parse::<SocketAddr>().is_ok_and(|address| address.is_ipv6());
+    if is_ipv6 && matches!(error.why, DialProblem::Refused) {
+        return format!(
+            "{error}. A node with an IPv4 address accepts IPv6 only with `cluster.listen: \"[::]:7780\"` in its configuration"
+        );
+    }
+    error.to_string()
+}
+
+/// Refuses a node whose address is of an IP version in which it would find no address of this one.
+fn check_address_family(admin: &ClusterAdmin, newcomer: SocketAddr) -> Result<(), String> {
+    let state = admin.state();
+    let Some(own) = state.nodes().get(&admin.identity().id()) else { return Ok(()) };
+    match own.address {
+        Some(address) if own.address_in_family_of(newcomer.ip()).is_none() => Err(format!(
+            "this node would be reached at {newcomer}, and node `{}` only at {address}, so the two have no IP version in \
+             common; set `cluster.advertise` on one of them to an address of the other's version",
+            own.name
+        )),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Receives the cluster's state, as updates of an empty state.

@@ -14,6 +14,7 @@ mod peers;
 mod lock_key;
 mod order_confirmation;
 mod presence;
+mod reconnect;
 mod binary_transfer;
 mod sync;
 mod volume_transfer;
@@ -26,9 +27,8 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use nix::sys::socket::{setsockopt, sockopt};
 use tokio::{
-    net::{TcpListener, TcpSocket, TcpStream},
+    net::{TcpListener, TcpStream},
     sync::{Semaphore, mpsc},
 };
 use tracing::{debug, error, info, warn};
@@ -42,11 +42,12 @@ pub(super) use volume_transfer::{OutgoingPass, Source};
 use fizz_api::{Cluster, MemberStream};
 use fizz_cluster::{gossip::Epoch, state::SealedSecret};
 use fizz_model::{NodeId, SecretsLockId};
-use fizz_node::{Event, Fetch, SetSecretsKey};
+use fizz_node::{Event, Fetch, Reconnect, SetSecretsKey};
 
 use super::{
     config::Config,
-    stream::{self, Purpose},
+    host::own_address,
+    stream::{self, Preamble, Purpose},
     tasks::Tasks,
 };
 
@@ -60,8 +61,8 @@ const REQUESTS_MAX: usize = 16;
 /// secrets. There is more than one only after a partition.
 const LOCK_KEYS_MAX: usize = 8;
 
-/// The length of the kernel's queue of connections that are not accepted yet.
-const BACKLOG: u32 = 1_024;
+/// The limit of concurrent attempts to reconnect. Further ones are skipped.
+const RECONNECTS_MAX: usize = 16;
 
 /// How long to wait after an error of accept(2).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -91,6 +92,9 @@ pub(super) struct MemberClient {
     requests: Tasks,
     /// Separate from `requests`, as each may wait until people have unlocked the secrets.
     lock_key_fetches: Tasks,
+    /// Separate, too, as most of them wait for a machine that is down.
+    reconnects: Tasks,
+    reconnect_permits: Arc<Semaphore>,
 }
 
 /// Accepts streams from other members.
@@ -107,16 +111,17 @@ pub(super) async fn open(
     peers: Peers,
     tasks: &Tasks,
 ) -> Result<(MemberClient, MemberListener), MembersError> {
-    let address = config.cluster.listen;
+    let view = peers.admin.view();
+    let address = own_address::listening(&config.cluster, &view.state, view.me);
     let listen_error =
         |protocol| move |why: io::Error| MembersError::Listen { address, protocol, why };
     let socket = datagrams::bind(address).map_err(listen_error("UDP"))?;
-    let mut listeners = vec![TcpListener::bind(address).await.map_err(listen_error("TCP"))?];
+    let mut listeners = vec![stream::listen(address).map_err(listen_error("TCP"))?];
     if let Some(mesh_address) = mesh_address
         && address.ip() != IpAddr::V6(Ipv6Addr::UNSPECIFIED)
     {
         let address = SocketAddr::from((mesh_address, address.port()));
-        let listener = listen_freebind(address);
+        let listener = stream::listen_freebind(address);
         listeners.push(listener.map_err(|why| MembersError::Listen {
             address,
             protocol: "TCP",
@@ -128,17 +133,10 @@ pub(super) async fn open(
         socket,
         requests: tasks.group(REQUESTS_MAX),
         lock_key_fetches: tasks.group(LOCK_KEYS_MAX),
+        reconnects: tasks.group(RECONNECTS_MAX),
+        reconnect_permits: Arc::new(Semaphore::new(RECONNECTS_MAX)),
     };
     Ok((members, MemberListener { peers, listeners }))
-}
-
-/// Listens at an address that this machine may not have yet (ip(7), `IP_FREEBIND`).
-fn listen_freebind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = TcpSocket::new_v6()?;
-    socket.set_reuseaddr(true)?;
-    setsockopt(&socket, sockopt::IpFreebind, &true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
 }
 
 impl MemberClient {
@@ -162,6 +160,29 @@ impl MemberClient {
                 }
             };
             peers.node.send(Event::FetchEnded(from, fetched)).await;
+        });
+    }
+
+    /// Tries to reconnect through a member that does not answer.
+    pub(super) fn reconnect(&self, attempt: Reconnect) {
+        let Ok(permit) = Arc::clone(&self.reconnect_permits).try_acquire_owned() else { return };
+        let peers = self.peers.clone();
+        self.reconnects.spawn("reconnect", async move {
+            let through = attempt.through;
+            if let Err(error) = reconnect::by_own_key(&peers.admin, attempt).await {
+                debug!(node = %through, %error, "can't reconnect");
+            }
+            drop(permit);
+        });
+    }
+
+    /// Restarts the node with a higher incarnation than this one.
+    pub(super) fn restart_above(&self, incarnation: u32) {
+        let peers = self.peers.clone();
+        self.requests.spawn("restart", async move {
+            if let Err(error) = peers.admin.restart_above(incarnation).await {
+                warn!(%error, "can't raise this node's incarnation, so other nodes may ignore it");
+            }
         });
     }
 
@@ -262,14 +283,20 @@ async fn serve(
     handshake_permit: tokio::sync::OwnedSemaphorePermit,
 ) {
     let admin = &peers.admin;
-    let accepted = stream::accept(tcp, admin.identity(), |preamble| admin.psk(preamble)).await;
+    let is_welcome = |preamble: &Preamble, node| {
+        !preamble.reconnects_by_own_key() || admin.view().may_reconnect(node)
+    };
+    let accepted =
+        stream::accept(tcp, admin.identity(), |preamble| admin.psk(preamble), is_welcome).await;
     drop(handshake_permit);
     let (secure_stream, peer, preamble) = match accepted {
-        Ok(accepted) => accepted,
+        Ok(Some(accepted)) => accepted,
+        Ok(None) => return debug!("a node that may not reconnect has tried to"),
         Err(error) => return debug!(%error, "can't accept a stream"),
     };
     let result = match preamble.purpose {
         Purpose::Join => join::introduce(&peers, secure_stream, &peer, &preamble).await,
+        Purpose::Reconnect => reconnect::serve(admin, secure_stream, peer.id, &preamble).await,
         Purpose::Sync if admin.is_admitted(peer.id) => {
             sync::serve(&peers, secure_stream, &peer).await
         }

@@ -78,6 +78,8 @@ pub(super) async fn serve(
     }
     let state = peers.admin.state();
     let is_full = sync_request.rejoin_as().is_some() || !state.can_send_delta(&seen);
+    // A member that was set back finds out from the whole state what was removed.
+    let seen = if is_full { VersionVector::default() } else { seen };
     send_state(&mut stream, peer.id, &state, &seen, is_full).await
 }
 

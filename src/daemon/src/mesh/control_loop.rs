@@ -39,7 +39,13 @@ impl MeshController {
         let stop = tasks.stopping();
         let ingress_health = self.watch_ingress_health(view.clone(), &events, &stop);
         let ip_families = self.watch_ip_families(view.clone(), &events, &stop);
-        tokio::join!(self.run_loop(view, &events, tasks, &activity), ingress_health, ip_families);
+        let paths = stop.run_until_cancelled(self.watch_paths(view.clone()));
+        tokio::join!(
+            self.run_loop(view, &events, tasks, &activity),
+            ingress_health,
+            ip_families,
+            paths
+        );
     }
 
     /// Applies each new view (snapshot of this node's state), and reports changes of the underlay (the physical
@@ -111,6 +117,10 @@ impl MeshController {
                     applied.next_underlay_check = None;
                 }
                 () = self.0.attachments.next_new_namespace() => applied.inputs = None,
+                () = self.0.device.mtu_lowered() => {
+                    applied.mesh = None;
+                    applied.inputs = None;
+                }
                 Ok(()) = import_ports.changed() => applied.inputs = None,
                 () = tokio::time::sleep(RETRY_DELAY), if applied.inputs.is_none() => {}
                 () = ruleset.next(firewall_check.tick()) => if applied.firewall.check_ruleset().await {

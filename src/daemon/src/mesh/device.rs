@@ -3,7 +3,10 @@
 use std::{
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU32, Ordering},
+    },
 };
 
 use fizz_cluster::{
@@ -18,6 +21,7 @@ use fizz_network::{
         self, DesiredDevice, Device, Driver, PeerStatus, SecretKey, SelectedDevice, Userspace,
     },
 };
+use tokio::sync::Notify;
 use tracing::{info, warn};
 
 use super::error::MeshError;
@@ -31,6 +35,9 @@ use crate::{
 /// After this time without traffic a peer is sent a keepalive, so that NATs and firewalls keep the path open.
 const KEEPALIVE_SECONDS: u16 = 25;
 
+/// The file in the run directory that has the lowest MTU of a path.
+const PATH_MTU_FILE: &str = "path-mtu";
+
 /// The mesh's device on this node.
 pub(super) struct MeshDevice {
     /// The implementation: the kernel's, or a process.
@@ -41,6 +48,11 @@ pub(super) struct MeshDevice {
     pub(super) port: u16,
     /// The MTU of the mesh's networks.
     pub(super) network_mtu: u32,
+    /// The lowest MTU that was measured on the path to a member since the machine started. The file keeps it for the next
+    /// daemon.
+    path_mtu: AtomicU32,
+    path_mtu_file: PathBuf,
+    path_mtu_changed: Notify,
     host: Arc<Namespace>,
     /// The directory that has the file of its key.
     data_dir: PathBuf,
@@ -78,7 +90,13 @@ impl MeshDevice {
                  kernel with the `wireguard` module"
             ),
         }
+        let path_mtu_file = config.run_dir.join(PATH_MTU_FILE);
+        let path_mtu =
+            std::fs::read_to_string(&path_mtu_file).ok().and_then(|text| text.parse().ok());
         Ok(Self {
+            path_mtu: AtomicU32::new(path_mtu.unwrap_or(u32::MAX).max(MTU_BYTES_MIN)),
+            path_mtu_file,
+            path_mtu_changed: Notify::new(),
             implementation: device,
             degraded,
             port: config.network.port,
@@ -141,7 +159,24 @@ impl MeshDevice {
 
     /// The MTU of the device.
     pub(super) fn mtu(&self) -> u32 {
-        self.implementation.mtu(self.network_mtu)
+        self.implementation.mtu(self.network_mtu.min(self.path_mtu.load(Ordering::SeqCst)))
+    }
+
+    /// Limits the MTU of the device to that of a path. Returns whether that lowers it.
+    pub(super) fn lower_mtu(&self, path_mtu: u32) -> bool {
+        if self.path_mtu.fetch_min(path_mtu, Ordering::SeqCst) <= path_mtu {
+            return false;
+        }
+        if let Err(error) = std::fs::write(&self.path_mtu_file, path_mtu.to_string()) {
+            warn!(%error, "can't record the mesh's MTU; the next daemon measures it again");
+        }
+        self.path_mtu_changed.notify_one();
+        true
+    }
+
+    /// Waits until the MTU was lowered, so that the device must be configured again.
+    pub(super) async fn mtu_lowered(&self) {
+        self.path_mtu_changed.notified().await;
     }
 
     fn key(&self) -> MeshKey {
@@ -153,7 +188,7 @@ impl MeshDevice {
             name: MESH,
             secret,
             port: self.port,
-            mtu: self.network_mtu,
+            mtu: self.mtu(),
             mesh,
             keepalive_seconds: KEEPALIVE_SECONDS,
         }

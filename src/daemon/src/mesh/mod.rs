@@ -19,6 +19,8 @@ mod ingress;
 mod ingress_health;
 mod ip_families;
 mod pacing;
+mod doubtful_paths;
+mod path_mtu;
 mod port_conflicts;
 mod range;
 mod teardown;
@@ -58,6 +60,7 @@ use attachments::Attachments;
 use device::MeshDevice;
 pub(super) use device::userspace;
 pub(super) use dns::{DnsStatus, RESOLV_CONF};
+use doubtful_paths::DoubtfulPaths;
 pub(super) use error::MeshError;
 pub(super) use firewall::ImportPorts;
 use ingress::IngressPrograms;
@@ -79,6 +82,7 @@ struct Inner {
     forwarding: Forwarding,
     attachments: Attachments,
     daemon_ports: DaemonPorts,
+    doubtful_paths: DoubtfulPaths,
     /// The configured ingress driver.
     ingress_driver: IngressDriver,
     /// The loaded eBPF programs, if any.
@@ -124,6 +128,7 @@ impl MeshController {
             device,
             forwarding,
             daemon_ports: DaemonPorts::of(config),
+            doubtful_paths: DoubtfulPaths::default(),
             ingress_driver: config.network.ingress,
             programs: tokio::sync::Mutex::default(),
             applied: watch::Sender::new(None),

@@ -8,6 +8,8 @@
 //! the next one learns their state from the runtime. The outage ends only once the disk has space for the write that
 //! failed: a smaller one may fit earlier, but the large one would fail again. Requests that remove something are
 //! accepted if they fit: then the outage is suspended for [`RETRY_INTERVAL`], and writes are durable as usual.
+//!
+//! A disk that *stalls* neither fails a write nor finishes it. [`crate::stall`] decides what the node does meanwhile.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -19,6 +21,7 @@ use std::{
 
 use fizz_api::Metrics;
 use fizz_cluster::state::{Row, StateUpdate};
+use fizz_model::Millis;
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
@@ -192,6 +195,7 @@ impl<T> Commits<T> {
         let store = Arc::clone(&self.store);
         let metrics = Arc::clone(&self.metrics);
         let start = Instant::now();
+        store.set_commit_started(Some(start.into_std()));
         let commit = async move {
             let result = tasks::blocking({
                 let store = Arc::clone(&store);
@@ -232,6 +236,7 @@ impl<T> Commits<T> {
             let last_batch = *last_batch;
             let result = commit.await;
             self.running_commit = None;
+            self.store.set_commit_started(None);
             match (result, &mut self.outage) {
                 (Ok(()), outage) => {
                     if let Some(outage) = outage.take() {
@@ -275,6 +280,24 @@ impl<T> Commits<T> {
     pub(crate) fn take_due(&mut self, last_batch: u64) -> Vec<T> {
         let count = self.deferred.partition_point(|(batch, _)| *batch <= last_batch);
         self.deferred.drain(..count).map(|(_, action)| action).collect()
+    }
+
+    /// For how long the running commit has stalled, if it has.
+    pub(crate) fn stall(&self) -> Option<Millis> {
+        self.running_commit.as_ref().and_then(|_| self.store.stall())
+    }
+
+    /// Removes and returns the deferred actions that must not wait for a disk that has stalled.
+    pub(crate) fn take_urgent(&mut self, is_urgent: impl Fn(&T) -> bool) -> Vec<T> {
+        let deferred = std::mem::take(&mut self.deferred).into_iter();
+        let (urgent, waiting): (VecDeque<_>, _) =
+            deferred.partition(|(_, action)| is_urgent(action));
+        self.deferred = waiting;
+        if !urgent.is_empty() {
+            self.last_early_read_batch = self.batch_count;
+            self.store.set_uncommitted_view(true);
+        }
+        urgent.into_iter().map(|(_, action)| action).collect()
     }
 
     /// Removes and returns all deferred actions, after a failed commit.

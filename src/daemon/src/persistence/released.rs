@@ -112,6 +112,7 @@ fn datagrams_of_the_first_release_open_and_are_read() {
             Packet::CompareReply { .. } => "differ",
             Packet::Writes { .. } => "writes",
             Packet::UseStream { .. } => "use stream",
+            Packet::Time { .. } => "time",
         });
         rest = tail;
     }

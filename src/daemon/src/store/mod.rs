@@ -14,7 +14,7 @@ use std::{
         Mutex,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use fizz_cluster::{
@@ -22,7 +22,7 @@ use fizz_cluster::{
     state::{self, ClusterState, CodecError, Row, StateUpdate, WriterId},
 };
 use fizz_io::{atomic_file, lock};
-use fizz_model::{ClusterId, WallTime};
+use fizz_model::{ClusterId, Millis, WallTime};
 use rand_core::{OsRng, RngCore};
 use redb::{ReadableDatabase, ReadableTable, StorageError};
 use tracing::warn;
@@ -49,6 +49,9 @@ const JOINED_VAULT_FILE: &str = "secrets.key.joined";
 /// The name of a cluster if the configuration has none.
 pub(super) const DEFAULT_CLUSTER_NAME: &str = "fizz";
 
+/// A disk that takes this long for a commit has *stalled*.
+const STALL_MIN: Duration = Duration::from_secs(10);
+
 /// The state on disk.
 #[derive(Debug)]
 pub struct Store {
@@ -59,6 +62,8 @@ pub struct Store {
     unsaved_incarnation: Mutex<Option<u32>>,
     /// Whether the node's view has writes that are not durable.
     has_uncommitted_view: AtomicBool,
+    /// When the commit began that has not ended yet.
+    commit_started: Mutex<Option<Instant>>,
 }
 
 impl Store {
@@ -91,6 +96,7 @@ impl Store {
             keys_lock: Mutex::default(),
             unsaved_incarnation: Mutex::default(),
             has_uncommitted_view: AtomicBool::default(),
+            commit_started: Mutex::default(),
         };
         if let Some(cluster_name) = cluster_name {
             store.check_cluster(cluster_name)?;
@@ -178,8 +184,7 @@ impl Store {
     /// the write, the next successful commit stores the number. An unsaved number is not reused either, as each number
     /// is at least the start time in seconds.
     pub fn next_incarnation(&self, now: WallTime) -> Result<u32, StoreError> {
-        let last = self.optional_local_value(INCARNATION)?.and_then(|bytes| bytes.try_into().ok());
-        let last = last.map_or(0, u32::from_be_bytes);
+        let last = self.last_incarnation()?;
         let incarnation = u32::try_from(now.0 / 1000).unwrap_or(0).max(last.saturating_add(1));
         if let Err(error) = self.write_local(|local| put_incarnation(local, incarnation)) {
             warn!(%error, "can't record the daemon's start");
@@ -188,6 +193,17 @@ impl Store {
             *lock(&self.unsaved_incarnation) = Some(incarnation);
         }
         Ok(incarnation)
+    }
+
+    /// Makes the next incarnation higher than this one.
+    pub(crate) fn skip_incarnations(&self, last: u32) -> Result<(), StoreError> {
+        let last = last.max(self.last_incarnation()?);
+        self.write_local(|local| put_incarnation(local, last))
+    }
+
+    fn last_incarnation(&self) -> Result<u32, StoreError> {
+        let last = self.optional_local_value(INCARNATION)?.and_then(|bytes| bytes.try_into().ok());
+        Ok(last.map_or(0, u32::from_be_bytes))
     }
 
     /// The cluster's name.
@@ -250,6 +266,17 @@ impl Store {
     /// Sets whether the node's view has writes that are not durable.
     pub(super) fn set_uncommitted_view(&self, has_uncommitted_view: bool) {
         self.has_uncommitted_view.store(has_uncommitted_view, Ordering::SeqCst);
+    }
+
+    /// Records that a commit has begun, or with `None` that it has ended.
+    pub(crate) fn set_commit_started(&self, started: Option<Instant>) {
+        *lock(&self.commit_started) = started;
+    }
+
+    /// For how long the disk has not finished a commit, if that is at least [`STALL_MIN`].
+    pub(crate) fn stall(&self) -> Option<Millis> {
+        let duration = lock(&self.commit_started).map(|started| started.elapsed())?;
+        (duration >= STALL_MIN).then(|| Millis::from_secs(duration.as_secs()))
     }
 
     /// Records when an image was pulled, for pull policies such as `daily`.

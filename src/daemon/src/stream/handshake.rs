@@ -115,12 +115,14 @@ pub(super) async fn initiate(
     }
 }
 
-/// Performs the responder's side of the handshake. `lookup` returns the key for a preamble's credential.
+/// Performs the responder's side of the handshake. `lookup` returns the key for a preamble's credential. An initiator
+/// that `is_welcome` rejects gets no proof, and the result is `None`.
 pub(super) async fn respond(
     mut tcp: TcpStream,
     identity: &Identity,
     lookup: impl Fn(&Preamble) -> Result<Key, Refusal> + Send,
-) -> Result<(SecureStream, Peer, Preamble), AcceptError> {
+    is_welcome: impl Fn(&Preamble, NodeId) -> bool + Send,
+) -> Result<Option<(SecureStream, Peer, Preamble)>, AcceptError> {
     set_socket_options(&tcp)?;
     let preamble = match read_preamble(&mut tcp).await? {
         Ok(preamble) => preamble,
@@ -153,10 +155,13 @@ pub(super) async fn respond(
     let sealed = read_frame(&mut tcp).await?;
     let peer = decrypt_proof(Side::Initiator, &mut noise, &sealed, &hash);
     let peer = peer.ok_or(AcceptError::InvalidProof)?;
+    if !is_welcome(&preamble, peer.id) {
+        return Ok(None);
+    }
     let mut last_message = vec![];
     seal(&mut noise, &proof::prove(Side::Responder, identity, &hash), &mut last_message)?;
     tcp.write_all(&last_message).await?;
-    Ok((SecureStream::new(tcp, noise), peer, preamble))
+    Ok(Some((SecureStream::new(tcp, noise), peer, preamble)))
 }
 
 /// Reads a preamble. Its first bytes tell its length, and nothing after it is read.

@@ -16,6 +16,7 @@ mod preamble;
 mod proof;
 mod reuse;
 mod secure;
+mod socket;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ pub use peer::Peer;
 pub use preamble::{Credential, Preamble, PreambleError, Purpose, Refusal, WIRE_VERSION};
 pub(crate) use reuse::{ReusedStreams, WAITING_STREAMS_MAX};
 pub use secure::{FRAME_BYTES_MAX, SecureStream};
+pub(crate) use socket::{listen, listen_freebind};
 
 use fizz_cluster::gossip::Key;
 use fizz_model::NodeId;
@@ -64,12 +66,15 @@ pub async fn connect(
 /// Accepts a stream that another node opens, if `lookup` gives the key for its credential. `lookup` should not refuse a
 /// token because it has expired, or was used or revoked: that is better reported inside the stream, where only the
 /// token's holder can read it.
+///
+/// `is_welcome` decides whether a node that has proved its identity may learn this one's. If not, the result is `None`.
 pub async fn accept(
     tcp: TcpStream,
     identity: &Identity,
     lookup: impl Fn(&Preamble) -> Result<Key, Refusal> + Send,
-) -> Result<(SecureStream, Peer, Preamble), AcceptError> {
-    accept_within(HANDSHAKE_TIMEOUT, tcp, identity, lookup).await
+    is_welcome: impl Fn(&Preamble, NodeId) -> bool + Send,
+) -> Result<Option<(SecureStream, Peer, Preamble)>, AcceptError> {
+    accept_within(HANDSHAKE_TIMEOUT, tcp, identity, lookup, is_welcome).await
 }
 
 /// Rejects a connection because too many handshakes are under way. Does not wait: if the refusal cannot be sent at
@@ -102,8 +107,9 @@ async fn accept_within(
     tcp: TcpStream,
     identity: &Identity,
     lookup: impl Fn(&Preamble) -> Result<Key, Refusal> + Send,
-) -> Result<(SecureStream, Peer, Preamble), AcceptError> {
-    let respond = handshake::respond(tcp, identity, lookup);
+    is_welcome: impl Fn(&Preamble, NodeId) -> bool + Send,
+) -> Result<Option<(SecureStream, Peer, Preamble)>, AcceptError> {
+    let respond = handshake::respond(tcp, identity, lookup, is_welcome);
     tokio::time::timeout(limit, respond).await.map_err(|_| AcceptError::HandshakeTimeout)?
 }
 
@@ -116,7 +122,7 @@ async fn dial(address: &str) -> Result<TcpStream, DialProblem> {
     for address in
         addresses.map_err(|error| DialProblem::from_lookup_error(&error))?.take(ADDRESSES_MAX)
     {
-        match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+        match tokio::time::timeout(CONNECT_TIMEOUT, socket::connect(address)).await {
             Ok(Ok(tcp)) => return Ok(tcp),
             Ok(Err(error)) => problem = DialProblem::from_connect_error(error),
             Err(_) => problem = DialProblem::ConnectTimeout,

@@ -50,6 +50,8 @@ pub enum Purpose {
     Presence,
     /// To hold the node's part of the lock for the creation of backup repositories.
     CreationLock,
+    /// To get the state and the current key, for a member whose datagrams are rejected.
+    Reconnect,
 }
 
 /// The secret that the initiator of a stream knows.
@@ -189,7 +191,9 @@ impl Credential {
 }
 
 impl Purpose {
-    const fn number(self) -> u8 {
+    /// Its byte in a preamble.
+    #[must_use]
+    pub const fn number(self) -> u8 {
         match self {
             Self::Join => 0,
             Self::Sync => 1,
@@ -202,6 +206,7 @@ impl Purpose {
             Self::Images => 8,
             Self::Presence => 10,
             Self::CreationLock => 11,
+            Self::Reconnect => 12,
         }
     }
 
@@ -218,6 +223,7 @@ impl Purpose {
             8 => Some(Self::Images),
             10 => Some(Self::Presence),
             11 => Some(Self::CreationLock),
+            12 => Some(Self::Reconnect),
             _ => None,
         }
     }
@@ -237,11 +243,17 @@ impl fmt::Display for Purpose {
             Self::Images => "images",
             Self::Presence => "presence",
             Self::CreationLock => "creation lock",
+            Self::Reconnect => "reconnect",
         })
     }
 }
 
 impl Preamble {
+    /// Whether the stream is opened with the key that every present and former member has, and not with a current one.
+    pub(crate) fn reconnects_by_own_key(&self) -> bool {
+        self.purpose == Purpose::Reconnect && matches!(self.credential, Credential::Member { .. })
+    }
+
     /// Encodes the preamble.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -57,6 +57,8 @@ fn remove_facts_with_own_alerts(facts: &mut Facts) {
     facts.backups = Err("`backup_failed` reports it".to_owned());
     // `disk_full`
     facts.disks.clear();
+    // `disk_stalled`
+    facts.disk_stall = None;
     // `task_failed`
     facts.tasks = None;
     // `certificate_failing`

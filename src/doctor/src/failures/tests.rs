@@ -95,6 +95,8 @@ fn healthy_facts() -> Facts {
     };
     let link = LinkFacts { neighbour: "office".to_owned(), problem: None, error: None };
     Facts {
+        unexamined_peers: vec![],
+        disk_stall: None,
         ports: vec![port],
         peers: Ok(vec![healthy_peer("b"), healthy_peer("c")]),
         mtu: MtuFacts { outbound_mtu: Ok(1500), configured_mtu: None },

@@ -207,7 +207,7 @@ impl ContainerAgent {
             writes_volumes: local_container.is_some_and(|container| container.writes_volumes),
             shared_namespaces: local_container
                 .map_or(SharedNamespaces::Unchanged, |local_container| {
-                    self.shared_namespaces_of(store, local_container, record)
+                    self.shared_namespaces_of(store, local_container, record, now)
                 }),
         }
     }

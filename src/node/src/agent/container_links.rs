@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::ContainerRecord;
-use fizz_model::{ProjectName, RuntimeId, ServiceKey, ServiceName, spec::ServiceSpec};
+use fizz_model::{Now, ProjectName, RuntimeId, ServiceKey, ServiceName, spec::ServiceSpec};
 use fizz_reconcile::{self as reconcile, SharedNamespaces};
 
 use super::{
@@ -22,6 +22,7 @@ impl ContainerAgent {
         store: &Store,
         local_container: &LocalContainer,
         container: &ContainerRecord,
+        now: Now,
     ) -> SharedNamespaces {
         let service = &container.service;
         // A run that is over needs no namespaces until it is to be repeated. Replacing its container would repeat it.
@@ -50,6 +51,7 @@ impl ContainerAgent {
                 local_container.alive
                     && owner.alive
                     && local_container.started_at < owner.started_at
+                    && !owner.started_at.is_far_ahead_of(now.wall)
             });
             if has_restarted { SharedNamespaces::Restarted } else { SharedNamespaces::Unchanged }
         });

@@ -191,6 +191,8 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
         | Event::ProbeMembers(_)
         | Event::MemberLocated(..)
         | Event::DuplicateFound(..)
+        | Event::Reconnected(..)
+        | Event::ClockConfirmed(_)
         | Event::IngressHealth(..)
         | Event::Ipv6SupportChanged(..)
         | Event::PrimaryChecked(..)

@@ -7,7 +7,10 @@ use std::{
 };
 
 use fizz_cluster::{
-    gossip::{AuthorizedSender, Epoch, Keyring, Packet, PacketOpener, PacketSealer, RejectReason},
+    gossip::{
+        AuthorizedSender, DatagramNumber, Epoch, Keyring, Packet, PacketOpener, PacketSealer,
+        RejectReason,
+    },
     state::NodeRecord,
 };
 use fizz_model::{Millis, MonotonicTime, NodeId};
@@ -63,6 +66,22 @@ impl Channel {
             key_guesses: BTreeMap::new(),
             takeovers: Takeovers::default(),
         }
+    }
+
+    /// See [`PacketSealer::with_random_count`].
+    pub(super) fn with_random_count(self, random: u64) -> Self {
+        Self { sealer: self.sealer.with_random_count(random), ..self }
+    }
+
+    /// The number of this node's last datagram.
+    pub(super) fn last_number(&self) -> DatagramNumber {
+        self.sealer.last_number()
+    }
+
+    /// The highest number among a member's datagrams that were accepted with the newest key. A removed node may have forged
+    /// others, and they do not keep out a member that has the newest key.
+    pub(super) fn last_number_of(&self, id: NodeId) -> Option<DatagramNumber> {
+        self.opener.last_number_of(id, self.keys.newest())
     }
 
     /// Accepts packets from a node with a record in the replicated state, and rejects them from one without.

@@ -5,8 +5,10 @@
 //! [`Gossip`] is the protocol; [`Channel`] encrypts and decrypts its packets.
 
 mod channel;
+mod clocks;
 pub(super) mod keys;
 pub(super) mod quorum;
+pub(super) mod reconnect;
 pub(super) mod takeover;
 
 use std::{
@@ -21,9 +23,7 @@ use fizz_cluster::{
     swim::{self, Incarnation, Swim},
     topology::AddressLayout,
 };
-use fizz_model::{
-    CLOCK_ERROR_MAX, Millis, MonotonicTime, NodeId, NodeState, Now, PublicKey, WallTime,
-};
+use fizz_model::{Millis, MonotonicTime, NodeId, NodeState, Now, PublicKey, WallTime};
 
 use super::{ClusterView, Effect, Event, Fetch, LastContact, MemberStatus, Refusal};
 use channel::Channel;
@@ -114,7 +114,7 @@ impl Cluster {
         Self(Some(Box::new(Member {
             me,
             gossip,
-            channel: Channel::new(me, config.incarnation, config.keys),
+            channel: Channel::new(me, config.incarnation, config.keys).with_random_count(seed),
             member_states: BTreeMap::new(),
             pending_batches: VecDeque::new(),
             deferred_events: vec![],
@@ -240,8 +240,14 @@ impl Cluster {
         state: &ClusterState,
     ) -> impl Iterator<Item = Effect> + use<> {
         let effects = self.0.as_mut().map(|member| {
-            let addresses =
-                [member.address_of(receiver, state), member.channel.unconfirmed_address(receiver)];
+            let first = member.address_of(receiver, state);
+            let second = member.channel.unconfirmed_address(receiver).or_else(|| {
+                let recorded = state.nodes().get(&receiver)?.address;
+                recorded.filter(|_| {
+                    !member.channel.endpoints.contains_key(&receiver) && recorded != first
+                })
+            });
+            let addresses = [first, second];
             // Each is sealed separately. A member that got one datagram twice would report a replay.
             addresses.map(|address| {
                 let to = address?;
@@ -312,33 +318,6 @@ impl Cluster {
     pub(super) fn take_deferred_events(&mut self) -> Vec<Event> {
         let member = self.0.as_mut().filter(|member| member.gossip.has_synced());
         member.map(|member| std::mem::take(&mut member.deferred_events)).unwrap_or_default()
-    }
-
-    /// The time in milliseconds by which this node's clock is ahead of the other members' clocks, if known.
-    pub(super) fn clock_error_ms(&self) -> Option<i64> {
-        self.0.as_ref()?.gossip.clock_error()
-    }
-
-    /// The time of day according to the other members' clocks, or to this node's clock if theirs are not known.
-    pub(super) fn skew_corrected_time(&self, now: Now) -> WallTime {
-        match self.clock_error_ms() {
-            Some(error) => WallTime(now.wall.0.saturating_add_signed(error.saturating_neg())),
-            None => now.wall,
-        }
-    }
-
-    /// The reason to refuse users' changes because this node's clock is wrong, if it is.
-    pub(super) fn clock_problem(&self) -> Option<String> {
-        let error = self.clock_error_ms()?;
-        let error_abs = error.unsigned_abs();
-        (error_abs > CLOCK_ERROR_MAX.0).then(|| {
-            let seconds = error_abs as f64 / 1000.0;
-            let direction = if error < 0 { "behind" } else { "ahead of" };
-            format!(
-                "this node's clock is {seconds:.1} s {direction} the other nodes, so older changes could overwrite \
-                 newer ones. Set its clock (`timedatectl`, chrony), or use another node"
-            )
-        })
     }
 }
 
@@ -470,6 +449,11 @@ impl Cluster {
         known_to_all.collect()
     }
 
+    /// The members that have lacked writes for long, each with a member that has them.
+    pub(super) fn lagging_members(&self) -> BTreeMap<NodeId, NodeId> {
+        self.0.iter().flat_map(|member| member.gossip.lagging_members()).collect()
+    }
+
     /// A snapshot of the cluster for readers.
     pub(super) fn view(&self) -> Option<ClusterView> {
         let member = self.0.as_ref()?;
@@ -501,9 +485,13 @@ impl Cluster {
 }
 
 impl Member {
-    /// The source address of a member's last packet, or the address in its record.
+    /// The source address of a member's last packet, or else the best one in its record.
     fn address_of(&self, id: NodeId, state: &ClusterState) -> Option<SocketAddr> {
         let endpoint = self.channel.endpoints.get(&id).copied();
-        endpoint.or_else(|| state.nodes().get(&id)?.address)
+        let own = state.nodes().get(&self.me).and_then(|node| node.address);
+        endpoint.or_else(|| {
+            let record = state.nodes().get(&id)?;
+            own.and_then(|own| record.address_in_family_of(own.ip())).or(record.address)
+        })
     }
 }

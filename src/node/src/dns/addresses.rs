@@ -82,6 +82,7 @@ fn is_stable(view: &BaseView, node: NodeId, must_wait: bool, now: WallTime) -> b
     }
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
     member.is_none_or(|member| {
-        member.state == NodeState::Alive && (!must_wait || now >= member.state_since + STABLE_TIME)
+        member.state == NodeState::Alive
+            && (!must_wait || now.0.abs_diff(member.state_since.0) >= STABLE_TIME.0)
     })
 }

@@ -116,7 +116,7 @@ impl GarbageCollector {
         let skew_corrected_time = store.cluster.skew_corrected_time(now);
         for id in absent {
             let Some(record) = store.state.nodes().get(&id) else { continue };
-            if let Some(state) = recorded_absence(record, skew_corrected_time) {
+            if let Some(state) = recorded_absence(record, store.deletion_time(now)) {
                 let record = NodeRecord {
                     state,
                     state_since: skew_corrected_time,
@@ -154,10 +154,10 @@ fn delete_left_nodes(store: &mut Store, now: Now) {
     if !store.cluster.has_lowest_live_id() {
         return;
     }
-    let skew_corrected_time = store.cluster.skew_corrected_time(now);
+    let deletion_time = store.deletion_time(now);
     let expired = store.state.nodes().iter().filter(|(_, node)| {
         node.is_placeholder_from_backup()
-            && node.state_since.0.saturating_add(BACKUP_RECORD_MAX.0) <= skew_corrected_time.0
+            && node.state_since.0.saturating_add(BACKUP_RECORD_MAX.0) <= deletion_time.0
     });
     let expired = expired.map(|(id, _)| *id);
     let mut departed = store.cluster.departures_known_to_all(&store.state);
@@ -176,8 +176,8 @@ fn delete_left_nodes(store: &mut Store, now: Now) {
 }
 
 /// The new state for the record of an absent node, if it must change.
-fn recorded_absence(record: &NodeRecord, skew_corrected_time: WallTime) -> Option<NodeState> {
-    let is_expired = record.state_since.0.saturating_add(ABSENCE_MAX.0) <= skew_corrected_time.0;
+fn recorded_absence(record: &NodeRecord, now: WallTime) -> Option<NodeState> {
+    let is_expired = record.state_since.0.saturating_add(ABSENCE_MAX.0) <= now.0;
     match record.state {
         NodeState::Alive => Some(NodeState::Unreachable),
         NodeState::Unreachable => is_expired.then_some(NodeState::Dead),

@@ -123,6 +123,8 @@ requests! {
     Admit(request: Box<AdmitNodeRequest>) => WRITE,
     /// Admit a node again whose data directory was restored from a backup. Its writes have this new id.
     Readmit(node: NodeId, writer: WriterId) => WRITE,
+    /// Tell what a member that tries to reconnect needs to be heard again.
+    ExamineLockout(node: NodeId, standing: Box<crate::Standing>) => NO_WRITE,
     /// Remove a node from the cluster.
     RemoveNode {
         /// The node's id.

@@ -135,7 +135,8 @@ impl<'a> FollowedImage<'a> {
             Some(failure) => failure.retry_at <= now,
             None => {
                 now >= checked + CHECK_INTERVAL
-                    || checked < self.deployed().max(self.last_tick(now)).min(now)
+                    || checked < self.last_tick(now)
+                    || (checked < self.deployed().min(now) && !self.deployed().is_far_ahead_of(now))
             }
         };
         is_due

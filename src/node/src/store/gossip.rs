@@ -3,11 +3,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
 
 use fizz_cluster::{
-    gossip::{Epoch, Input, Output},
-    state::{ChangedRecord, SecretPath, StateUpdate, WriterId},
+    gossip::{DatagramNumber, Epoch, Input, Output, WholeState},
+    state::{ChangedRecord, ContainerRecord, SecretPath, StateUpdate, WriterId},
 };
 use fizz_model::{ContainerId, NodeId, NodeState, ProjectName};
 
@@ -43,6 +44,21 @@ impl Store {
     pub(crate) fn member_located(&mut self, node: NodeId, address: SocketAddr, now: Now) -> bool {
         self.cluster.set_endpoint(node, address);
         self.probe_members(vec![node], now)
+    }
+
+    /// Merges the state of a member that has let this node reconnect. Returns whether a reconcile pass is needed.
+    pub(crate) fn reconnected(
+        &mut self,
+        from: NodeId,
+        whole_state: Box<WholeState>,
+        last_datagram: DatagramNumber,
+        now: Now,
+    ) -> bool {
+        self.pending_output.extend(self.cluster.overtake(last_datagram));
+        let needs_reconcile = self.handle_gossip(Input::Reconnected(from, whole_state), now);
+        // The copy of a key may have arrived earlier, and failed to open or to be stored.
+        self.unwrap_own_keys();
+        needs_reconcile
     }
 
     /// Probes these members now. Returns whether a reconcile pass is needed.
@@ -103,6 +119,13 @@ impl Store {
                 Output::RestoredFromBackup => {
                     needs_reconcile = true;
                     self.continue_as_new_writer();
+                    let reason = "this node's data directory is outdated, as after a restore: fetching the cluster's state again";
+                    let reason = Some(reason.into());
+                    self.pending_output.notify("node.set_back", EventSubject::Node, None, reason);
+                }
+                Output::RestorePossible => self.continue_as_new_writer(),
+                Output::Reconnect(through) => {
+                    self.pending_output.extend(self.cluster.reconnect(through, &self.state));
                 }
                 Output::StateMatchesPeer => self.cluster.note_in_sync(now.monotonic),
                 Output::ReceivedAllFrom(id) => {
@@ -170,7 +193,6 @@ impl Store {
         self.projects.mark_dirty(projects);
         for id in containers {
             self.remote_container_changed(id, now);
-            self.inspect_if_own(id);
         }
         for key in keys {
             self.pending_output.extend(self.cluster.unwrap_key(key, &self.state));
@@ -178,23 +200,35 @@ impl Store {
         if have_locks_changed {
             self.apply_secrets_lock_records();
         }
+        if nodes.contains(&self.me) {
+            self.overtake_earlier_runs();
+        }
         self.node_cache.mark_dirty(nodes.iter().copied());
         if nodes.is_empty() { vec![] } else { self.members_changed(nodes, now) }
     }
 
-    /// Asks the runtime about a container of this node whose record has come from another member. This node wrote it
-    /// before it lost its state, and the container may be gone.
-    fn inspect_if_own(&mut self, id: ContainerId) {
-        let own =
-            self.state.container(id).filter(|it| it.node == self.me && self.host.runtime.is_up());
-        let inspect =
-            own.and_then(|container| Some(Effect::Inspect(id, container.runtime_id.clone()?)));
+    /// Restarts this node if its record shows a run with a higher incarnation, as the members that have heard that run
+    /// reject this one's datagrams.
+    fn overtake_earlier_runs(&mut self) {
+        let nodes = self.state.nodes();
+        let conflicts = nodes.conflicts(&self.me).filter_map(|write| write.value.as_ref());
+        let records = nodes.get(&self.me).into_iter().chain(conflicts);
+        let incarnation = records.map(|record| record.incarnation).max().unwrap_or_default();
+        self.pending_output.extend(self.cluster.overtake(DatagramNumber { incarnation, count: 0 }));
+    }
+
+    /// Asks the runtime about a container of this node whose record another member has brought or removed. This node made
+    /// that change before it lost its state, so the container may be gone, or be back.
+    fn inspect_if_own(&mut self, record: Option<Arc<ContainerRecord>>) {
+        let own = record.filter(|it| it.node == self.me && self.host.runtime.is_up());
+        let inspect = own.and_then(|it| Some(Effect::Inspect(it.id, it.runtime_id.clone()?)));
         self.pending_output.extend(inspect);
     }
 
     /// Reports a change of another node's container.
     fn remote_container_changed(&mut self, id: ContainerId, now: Now) {
         let before = self.update_cluster_container(id, now.monotonic);
+        self.inspect_if_own(self.state.container(id).cloned().or_else(|| before.clone()));
         let before = before.filter(|container| container.node != self.me);
         let record =
             self.state.container(id).filter(|container| container.node != self.me).cloned();
@@ -245,6 +279,12 @@ impl Store {
         }
         self.cluster.restore_member_states(member_states);
         self.apply_gossip_outputs(outputs, now);
+        self.unwrap_own_keys();
+        self.apply_secrets_lock_records();
+    }
+
+    /// Has the keys of the cluster unwrapped that this node lacks, and of which the state has a copy for it.
+    fn unwrap_own_keys(&mut self) {
         let paths = self.state.secrets().iter().map(|(path, _)| path);
         let epochs = paths.filter_map(|path| match path {
             SecretPath::ClusterKey(epoch, node) if *node == self.me => Some(Epoch(*epoch)),
@@ -264,20 +304,16 @@ impl Store {
         for epoch in epochs {
             self.pending_output.extend(self.cluster.unwrap_key(epoch, &self.state));
         }
-        self.apply_secrets_lock_records();
     }
 
-    /// Gives this node a new writer id, which its writes to the replicated state carry, because its data directory was
-    /// restored from a backup. With the old id it could reuse the numbers of writes that other members have already
+    /// Gives this node a new writer id, which its writes to the replicated state carry, because its data directory may
+    /// have been restored from a backup. With the old id it could reuse the numbers of writes that other members have already
     /// received.
     fn continue_as_new_writer(&mut self) {
         let writer = WriterId(self.random.next_u64());
         let update = self.state_mut().take_new_writer_id(writer);
         self.pending_output.persist(update);
         self.host.startup_record.writer = writer;
-        let reason = "this node's data directory is outdated, as after a restore: fetching the \
-                   cluster's state again";
-        self.pending_output.notify("node.set_back", EventSubject::Node, None, Some(reason.into()));
     }
 
     /// Tells the other members that this node leaves, and ends its membership.

@@ -29,7 +29,7 @@ use fizz_cluster::{
     gossip::Input,
     state::{Change, ClusterState, NodeRecord},
 };
-use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, Random};
+use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, ProvenTime, Random};
 
 use super::{
     Effect, Now,
@@ -51,6 +51,7 @@ pub(super) struct Store {
     pub(super) me: NodeId,
     pub(super) host: Host,
     pub(super) random: Random,
+    pub(super) proven_time: Option<ProvenTime>,
     // The replicated state, and the members and keys that it is shared with.
     pub(super) state: Arc<ClusterState>,
     pub(super) cluster: Cluster,
@@ -75,6 +76,7 @@ impl Store {
             me,
             host: Host::new(me, measured, &state),
             random: Random::new(seed),
+            proven_time: None,
             last_published_status: ReportedState::from_state(&state),
             anonymous_volumes: AnonymousVolumes::from_state(&state),
             state: Arc::new(state),

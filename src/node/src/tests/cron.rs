@@ -204,3 +204,19 @@ fn correcting_a_clock_that_was_years_ahead_delays_no_run() {
     harness.advance(6 * MINUTE);
     assert!(harness.container_states("job").iter().any(|run| run.0 == run_name(5)));
 }
+
+#[test]
+fn runs_of_a_clock_that_was_ahead_neither_block_nor_repeat_later_ones() {
+    for options in [json!({}), json!({"concurrency": "replace"}), json!({"missed": "run_once"})] {
+        let mut harness = harness();
+        harness.exit_immediately("job", 0);
+        harness.up(json!({"job": scheduled_service("*/5 * * * *", options.clone())}));
+        harness.set_clock(WallTime(NINE + 365 * 24 * 60 * MINUTE + MINUTE / 2));
+        harness.advance(20 * MINUTE);
+        harness.set_clock(WallTime(NINE + 21 * MINUTE));
+        harness.advance(2 * MINUTE);
+        let before = harness.created_count();
+        harness.advance(10 * MINUTE);
+        assert_eq!(harness.created_count(), before + 2, "{options}");
+    }
+}

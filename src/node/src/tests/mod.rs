@@ -37,6 +37,7 @@ mod secrets_lock;
 mod sharing;
 mod sources;
 mod automatic;
+mod timekeeping;
 mod undo;
 mod superseded;
 mod plans;

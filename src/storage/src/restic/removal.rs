@@ -67,7 +67,9 @@ impl Restic {
         host: &str,
         keep: &BTreeMap<&str, u32>,
     ) -> Result<(), ResticError> {
-        self.remove(&self.expired(volume, host, keep).await?, |_| {}).await
+        // This is the clock that restic takes the times of snapshots from.
+        let now = WallTime(u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0));
+        self.remove(&self.expired(volume, host, keep, now).await?, |_| {}).await
     }
 
     /// A host's backups of a volume that have expired under the rules of `keep`. Without rules, none has.
@@ -76,6 +78,7 @@ impl Restic {
         volume: &str,
         host: &str,
         keep: &BTreeMap<&str, u32>,
+        now: WallTime,
     ) -> Result<Vec<Snapshot>, ResticError> {
         if keep.is_empty() {
             return Ok(Vec::new());
@@ -83,8 +86,6 @@ impl Restic {
         let mut own = self.snapshots(volume).await?;
         own.retain(|snapshot| snapshot.hostname == host);
         self.inspect(&mut own, INSPECTION_TIMEOUT).await;
-        // This is the clock that restic takes the times of snapshots from.
-        let now = WallTime(u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0));
         Ok(retention::expired(&own, keep, now).into_iter().take(EXPIRED_MAX).cloned().collect())
     }
 

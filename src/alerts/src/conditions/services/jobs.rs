@@ -113,7 +113,9 @@ impl Service<'_> {
         let covered = runs
             .filter_map(|run| ScheduledTime::from_slot(run.slot))
             .chain(self.last_end().map(ScheduledTime::from_time))
-            .fold(enabled, Ord::max);
+            .chain([enabled])
+            .filter(|time| !time.time().is_far_ahead_of(self.now))
+            .max()?;
         let cause = format!("no node was able to start it at {}", due.time().utc());
         let hint = "wait for the next run, or set `x-fizz.cron.missed: run_once` to catch up on missed ones";
         (covered < due).then(|| self.job_problem("missed its last run").because(cause, hint))

@@ -42,7 +42,8 @@ pub(super) fn broadcast_writes(packet: &Packet) -> usize {
         | Packet::Writes { .. }
         | Packet::Compare { .. }
         | Packet::CompareReply { .. }
-        | Packet::UseStream { .. } => 0,
+        | Packet::UseStream { .. }
+        | Packet::Time { .. } => 0,
     }
 }
 
@@ -53,7 +54,8 @@ pub(super) fn exchanged_writes(packet: &Packet) -> usize {
         | Packet::Broadcast(..)
         | Packet::Compare { .. }
         | Packet::CompareReply { .. }
-        | Packet::UseStream { .. } => 0,
+        | Packet::UseStream { .. }
+        | Packet::Time { .. } => 0,
     }
 }
 
@@ -228,6 +230,8 @@ impl TestCluster {
                 Output::MemberChanged(..)
                 | Output::StateMatchesPeer
                 | Output::ReceivedAllFrom(_)
+                | Output::RestorePossible
+                | Output::Reconnect(_)
                 | Output::InitialSyncDone => {}
                 Output::Fetch(peer) => self.fetch(index, peer, false),
                 Output::Rejoin(peer) => self.fetch(index, peer, true),

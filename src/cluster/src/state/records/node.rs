@@ -59,6 +59,19 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
+    /// The node's address with the same IP version as `other`: the advertised one, or else that of one of its endpoints in
+    /// the mesh.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn address_in_family_of(&self, other: std::net::IpAddr) -> Option<SocketAddr> {
+        let advertised = self.address?;
+        let endpoints = self.mesh.iter().flat_map(|mesh| &mesh.endpoints);
+        let mut addresses =
+            [&advertised].into_iter().chain(endpoints).map(|it| it.ip().to_canonical());
+        let ip = addresses.find(|ip| ip.is_ipv4() == other.to_canonical().is_ipv4())?;
+        Some(SocketAddr::new(ip, advertised.port()))
+    }
+
     /// The record of a node before it has reported the properties of its machine.
     #[must_use]
     pub fn without_machine_facts(name: NodeName, state: NodeState, state_since: WallTime) -> Self {

@@ -214,6 +214,8 @@ impl Executor {
             | Effect::UnwrapKey(..)
             | Effect::WrapKey(..)
             | Effect::RotateKey
+            | Effect::Reconnect(_)
+            | Effect::RestartAbove(_)
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => {}

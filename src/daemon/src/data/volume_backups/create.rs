@@ -378,7 +378,14 @@ impl Backup<'_> {
         &self,
         since: Option<WallTime>,
     ) -> Result<Vec<ObservedContainer>, BackupError> {
-        let users = self.data.users(&*self.context.runtime, self.context.me, since).await?;
+        // An end in the future was recorded while the clock was ahead.
+        let is_since = |end: WallTime| {
+            since.is_some_and(|since| {
+                since <= end && !end.is_far_ahead_of(self.context.clock.now().wall)
+            })
+        };
+        let users =
+            self.data.users(&*self.context.runtime, self.context.me, Some(&is_since)).await?;
         Ok(users.into_iter().filter(|user| user.can_write).map(|user| user.container).collect())
     }
 }

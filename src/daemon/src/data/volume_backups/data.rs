@@ -76,20 +76,22 @@ impl Data {
         }
     }
 
-    /// The containers of a node that mount the data and run, or have ended after `since`. The runtime is asked, as
+    /// The containers of a node that mount the data and run, or have `ended` at a time that counts. The runtime is asked, as
     /// containers can have mounts that their service's current spec lacks.
     pub(super) async fn users(
         &self,
         runtime: &dyn Runtime,
         node: NodeId,
-        since: Option<WallTime>,
+        ended: Option<&(dyn Fn(WallTime) -> bool + Sync)>,
     ) -> Result<Vec<MountingContainer>, BackupError> {
         let volumes = runtime.volumes(None).await?;
         let mut users = Vec::new();
         for container in runtime.list_containers(node).await? {
             let has_run = match container.state {
                 RuntimeState::Running { .. } => true,
-                RuntimeState::Exited { finished_at, .. } => since.is_some_and(|t| finished_at >= t),
+                RuntimeState::Exited { finished_at, .. } => {
+                    ended.is_some_and(|counts| counts(finished_at))
+                }
                 RuntimeState::Created | RuntimeState::PartlyRemoved => false,
             };
             if !has_run {

@@ -28,6 +28,10 @@ pub(super) async fn expire(
     mut target: Target,
     backup: &mut VolumeBackedUp,
 ) -> Result<(), BackupError> {
+    // restic would take the locks of other nodes' running backups for stale ones.
+    if context.node.view().is_clock_far_off() {
+        return Ok(());
+    }
     target.restic.give_way_to(context.requests.clone(), LOCK_TIMEOUT_WITH_REQUESTS);
     let restic = &target.restic;
     restic.forget_first_passes(source.as_str(), &context.node_name).await?;
@@ -38,7 +42,8 @@ pub(super) async fn expire(
     if backup.mark.is_some() {
         return Ok(());
     }
-    let expired = restic.expired(source.as_str(), &context.node_name, &spec.keep).await?;
+    let now = view.deletion_time(context.clock.now());
+    let expired = restic.expired(source.as_str(), &context.node_name, &spec.keep, now).await?;
     let removal = restic.remove(&expired, |snapshot| {
         events::removed(context, source, snapshot, "expired");
         backup.removed.push(render(snapshot));

@@ -3,6 +3,7 @@
 use std::{slice, time::Duration};
 
 use fizz_api::find_backup;
+use fizz_model::WallTime;
 use fizz_node::BackupSource;
 use fizz_storage::restic::{Mark, Restic, Snapshot};
 
@@ -40,6 +41,7 @@ pub(super) async fn choose(
     let mut snapshots = list(context, restic, source).await?;
     let Some(requested) = requested else {
         restic.inspect(&mut snapshots, Duration::ZERO).await;
+        check_order(&snapshots, source, context.clock.now().wall)?;
         return newest_with_data(&snapshots, source);
     };
     let mut snapshot = find(&snapshots, source, requested, 1)?.clone();
@@ -76,6 +78,27 @@ pub(super) fn named<'a>(
     name: &str,
 ) -> impl Iterator<Item = &'a Snapshot> {
     snapshots.iter().filter(move |snapshot| snapshot.description.name.as_deref() == Some(name))
+}
+
+/// A snapshot that a wrong clock has dated comes last, although it may be older than the others.
+fn check_order(
+    snapshots: &[Snapshot],
+    source: &BackupSource,
+    now: WallTime,
+) -> Result<(), BackupError> {
+    let mut backups = snapshots.iter().rev().filter(|snapshot| snapshot.is_backup());
+    let Some(last) = backups.next().filter(|last| last.time.is_far_ahead_of(now)) else {
+        return Ok(());
+    };
+    let Some(other) = backups.find(|other| !other.time.is_far_ahead_of(now)) else { return Ok(()) };
+    Err(BackupError::Other(format!(
+        "can't tell which backup is the newest, as a clock is or was wrong: {:.8} is dated {}, which is in the future, and \
+         {:.8} is dated {}; specify a snapshot from `fizz volume backups {source}`",
+        last.id,
+        last.time.utc(),
+        other.id,
+        other.time.utc()
+    )))
 }
 
 fn newest_with_data(
@@ -123,6 +146,17 @@ mod tests {
     fn snapshot(id: &str, tags: &[&str]) -> Snapshot {
         let listed = json!({"id": id, "time": "2026-01-01T00:00:00Z", "paths": [], "tags": tags});
         serde_json::from_value(listed).unwrap()
+    }
+
+    #[test]
+    fn a_backup_from_the_future_is_not_taken_for_the_newest() {
+        let source = BackupSource::Volume("data".to_owned());
+        let mut snapshots = [snapshot("aa", &[]), snapshot("bb", &[])];
+        let now = snapshots[0].time;
+        assert!(check_order(&snapshots, &source, now).is_ok());
+        snapshots[1].time = WallTime(now.0 + 8 * 3_600_000);
+        let error = check_order(&snapshots, &source, now).unwrap_err().to_string();
+        assert!(error.contains("bb is dated 2026-01-01T08:00:00Z"), "{error}");
     }
 
     #[test]

@@ -94,7 +94,8 @@ impl VolumeManager {
     /// Waits until the next copy is due and the holder could start the services, and reports why it could not. A copy
     /// is due at once if the last one is outdated or was not verified, and after a failed check, as only a new copy clears the failure.
     async fn wait_until_due(&self, refresh: &Refresh<'_>) {
-        let mut due = match refresh.previous {
+        let now = self.clock.now().wall;
+        let mut due = match refresh.previous.filter(|time| !time.is_far_ahead_of(now)) {
             // The cutoff may be from another node's clock, and an earlier copy would be outdated, too.
             Some(time) if time < refresh.cutoff => refresh.cutoff.min(time + refresh.every),
             Some(time) => time + refresh.every,

@@ -49,12 +49,20 @@ pub(crate) struct Certificates {
     current: Option<Arc<ServerConfig>>,
     /// When the certificate is read or issued again, on the monotonic clock.
     next_update: MonotonicTime,
+    updated_at: WallTime,
 }
 
 impl Certificates {
     /// Uses the certificates of this source.
     pub(crate) fn new(source: CertificateSource, clock: Clock) -> Self {
-        Self { source, clock, floating: vec![], current: None, next_update: MonotonicTime(0) }
+        Self {
+            source,
+            clock,
+            floating: vec![],
+            current: None,
+            next_update: MonotonicTime(0),
+            updated_at: WallTime(0),
+        }
     }
 
     /// Sets the cluster's floating addresses. The next handshake has a certificate for them.
@@ -68,9 +76,12 @@ impl Certificates {
     /// The configuration for new handshakes. `None` if there is no certificate, which is logged.
     pub(super) async fn server_config(&mut self) -> Option<Arc<ServerConfig>> {
         let now = self.clock.now();
-        if now.monotonic < self.next_update {
+        let has_clock_jumped = now.wall.0.abs_diff(self.updated_at.0) > 2 * HOUR_MS
+            || self.updated_at.is_far_ahead_of(now.wall);
+        if now.monotonic < self.next_update && !has_clock_jumped {
             return self.current.clone();
         }
+        self.updated_at = now.wall;
         let result = match &self.source {
             CertificateSource::Files(files) => load_files(files).await,
             CertificateSource::Authority(authority, name, advertised) => {

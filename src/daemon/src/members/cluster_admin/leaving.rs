@@ -90,6 +90,7 @@ impl ClusterAdmin {
                     | Response::Moves(_)
                     | Response::SecretRotated(_)
                     | Response::Rehearsed(_)
+                    | Response::LockedOut(_)
                     | Response::SecretsLocked(_),
                 )
                 | Err(_) => String::new(),

@@ -55,7 +55,7 @@ impl ClusterAdmin {
         if !self.is_admitted(id) {
             return Err(format!(
                 "this node does not know the node at {address} as a member; specify the address of one that `fizz \
-                 nodes` lists"
+                 nodes` lists, or add `--token` with a token from that node"
             ));
         }
         let found_at = stream.peer_address().map_err(|error| error.to_string())?;
@@ -91,8 +91,8 @@ impl ClusterAdmin {
             }
         }
         Err(format!(
-            "the node at {address} has none of this node's cluster keys; if one of the two was removed, run `fizz leave \
-             --force` on it, and join with a new token"
+            "the node at {address} has none of this node's cluster keys; run `fizz token create` there, and repeat this \
+             command with `--token`"
         ))
     }
 

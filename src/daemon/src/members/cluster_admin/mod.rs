@@ -16,12 +16,12 @@ use std::{
 
 use fizz_api::MemberStream;
 use fizz_cluster::{
-    gossip::{ClusterHash, Epoch, Key, Keyring},
+    gossip::{ClusterHash, Epoch, Key, Keyring, reconnect_key},
     secrets::{self, Share, Vault, VaultError},
     state::{ClusterState, SealedSecret, SecretPath},
     topology::is_behind_nat,
 };
-use fizz_model::{ClusterId, NodeId};
+use fizz_model::{ClusterId, Millis, NodeId};
 use fizz_node::{NodeView, Request};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
@@ -34,7 +34,10 @@ use crate::{
     persistence::data_directory::DataDirectory,
     shared_vault::SharedVault,
     store::{Credentials, Store, StoreError},
-    stream::{self, Credential, Preamble, Purpose, Refusal as StreamRefusal, SecureStream},
+    stream::{
+        self, Credential, DialError, DialProblem, Preamble, Purpose, Refusal as StreamRefusal,
+        SecureStream,
+    },
     tasks::{self, Tasks},
 };
 
@@ -98,6 +101,10 @@ impl ClusterAdmin {
         &self.config
     }
 
+    pub(super) fn node(&self) -> &NodeHandle {
+        &self.node
+    }
+
     pub(super) fn clock(&self) -> Clock {
         self.clock
     }
@@ -151,6 +158,14 @@ impl ClusterAdmin {
     /// The pre-shared key for a stream that another node opens, chosen by the stream's unencrypted header (`preamble`).
     /// A node that is no member yet must know a secret of the newest epoch.
     pub(super) fn psk(&self, preamble: &Preamble) -> Result<Key, StreamRefusal> {
+        if preamble.reconnects_by_own_key() {
+            let is_own = preamble.credential.cluster() == self.cluster_hash();
+            return if is_own {
+                Ok(self.reconnect_key())
+            } else {
+                Err(StreamRefusal::OtherCluster)
+            };
+        }
         let keys = self.keys();
         let is_stale = match preamble.credential {
             Credential::Token(fields) => fields.epoch != keys.newest(),
@@ -161,13 +176,31 @@ impl ClusterAdmin {
         if is_stale { Err(StreamRefusal::UnknownEpoch) } else { Ok(key) }
     }
 
+    /// The key with which a member opens a stream to reconnect.
+    pub(super) fn reconnect_key(&self) -> Key {
+        reconnect_key(&self.authority_key)
+    }
+
+    /// Restarts the node with a higher incarnation than this one.
+    pub(super) async fn restart_above(&self, incarnation: u32) -> Result<(), String> {
+        self.with_store(move |store| store.skip_incarnations(incarnation)).await?;
+        tracing::info!("restarting the node, as the other nodes know a later run of it");
+        self.restart.cancel();
+        Ok(())
+    }
+
+    /// For how long the disk has not finished a write, if that is too long.
+    pub(crate) fn disk_stall(&self) -> Option<Millis> {
+        self.store.stall()
+    }
+
     /// The newest key that both this node and another member have.
-    fn stream_key(&self, member: NodeId) -> Option<(Epoch, Key)> {
+    fn stream_key(&self, member: NodeId) -> (Epoch, Option<Key>) {
         let keys = self.keys();
         let view = self.node.views.borrow();
         let cluster = view.cluster.as_ref();
         let epoch = cluster.map_or_else(|| keys.newest(), |cluster| cluster.epoch_with(member));
-        Some((epoch, keys.stream_key(epoch)?))
+        (epoch, keys.stream_key(epoch))
     }
 
     /// Decrypts one of the cluster's keys, and stores it.
@@ -267,12 +300,26 @@ impl ClusterAdmin {
         address: Option<SocketAddr>,
         purpose: Purpose,
     ) -> Result<SecureStream, String> {
-        let address = address.ok_or("its address is unknown")?.to_string();
-        let (epoch, psk) = self.stream_key(node).ok_or("this node has no keys")?;
+        let address = address.ok_or("its address is unknown")?;
+        self.dial_member(node, address, purpose).await.map_err(|error| error.to_string())
+    }
+
+    /// Opens a stream like [`Self::open_stream_at`], and tells what has failed.
+    pub(crate) async fn dial_member(
+        &self,
+        node: NodeId,
+        address: SocketAddr,
+        purpose: Purpose,
+    ) -> Result<SecureStream, DialError> {
+        let address = address.to_string();
+        let (epoch, psk) = self.stream_key(node);
+        let Some(psk) = psk else {
+            return Err(DialError { address, why: DialProblem::UnknownEpoch(epoch) });
+        };
         let credential = Credential::Member { cluster: self.cluster_hash(), epoch };
         let preamble = Preamble { purpose, credential };
         let result = stream::connect(&address, preamble, &psk, &self.identity, Some(node)).await;
-        result.map(|(stream, _)| stream).map_err(|error| error.to_string())
+        result.map(|(stream, _)| stream)
     }
 
     /// The node's current view: a snapshot of its state.
@@ -286,15 +333,6 @@ impl ClusterAdmin {
         view.mark_unchanged();
         // A node that has stopped publishes no view.
         let _ = view.changed().await;
-    }
-
-    /// Opens a stream to the API of a member at this address.
-    pub(crate) async fn open_api_stream_at(
-        &self,
-        node: NodeId,
-        address: Option<SocketAddr>,
-    ) -> Result<MemberStream, String> {
-        Ok(Box::new(self.open_stream_at(node, address, Purpose::Api).await?))
     }
 
     pub(crate) async fn open_api_stream(&self, node: NodeId) -> Result<MemberStream, String> {

@@ -18,7 +18,10 @@ use zeroize::Zeroizing;
 
 use super::{ClusterAdmin, lock::random_key};
 use crate::{
-    members::join::{self, JoinCredential},
+    members::{
+        join::{self, JoinCredential},
+        reconnect,
+    },
     store::{Credentials, Store},
 };
 
@@ -105,23 +108,27 @@ impl ClusterAdmin {
         )))
     }
 
-    /// The credential with which this node would join. Refuses if it can't join any cluster.
+    /// The credential with which this node would join. Refuses if it can't join that cluster. A member can join only its
+    /// own cluster again.
     fn join_credential(&self, token_or_secret: &str) -> Result<JoinCredential, Refusal> {
-        self.require_no_cluster()?;
-        let conflict = Refusal::Conflict;
-        self.require_no_deployments()?;
-        if token_or_secret.trim_start().to_ascii_lowercase().starts_with("fizz-secret-") {
-            let secret = token_or_secret.parse().map_err(|error| conflict(format!("{error}")))?;
-            Ok(JoinCredential::Secret(secret))
-        } else {
-            let token = token_or_secret.parse().map_err(|error| conflict(format!("{error}")))?;
-            Ok(JoinCredential::Token(token))
+        let parsed = JoinCredential::parse(token_or_secret);
+        let is_own = |it: &JoinCredential| it.for_stream().0.cluster() == self.cluster_hash();
+        if self.credentials.is_none() || !parsed.as_ref().is_ok_and(is_own) {
+            self.require_no_cluster()?;
+            self.require_no_deployments()?;
         }
+        parsed.map_err(|error| Refusal::Conflict(error.to_string()))
     }
 
     async fn join_cluster(&self, address: &str, token_or_secret: &str) -> Result<String, Refusal> {
         let credential = self.join_credential(token_or_secret)?;
-        join::join(self, address, credential).await.map_err(Refusal::Conflict)
+        let name = match &self.credentials {
+            Some(own) => {
+                reconnect::by_token(self, address, &credential).await.map(|()| own.name.clone())
+            }
+            None => join::join(self, address, credential).await,
+        };
+        name.map_err(Refusal::Conflict)
     }
 
     /// Refuses to leave if this node is in no cluster, or if something would be lost without `force`.

@@ -79,7 +79,7 @@ impl ClusterAdmin {
         Ok(NewToken { id: fields.id, text: token.text() })
     }
 
-    pub(super) fn list_tokens(&self) -> Vec<TokenStatus> {
+    pub(crate) fn list_tokens(&self) -> Vec<TokenStatus> {
         let state = self.state();
         let newest = self.keys().newest();
         let uses = state.token_uses();

@@ -66,7 +66,7 @@ async fn a_handshake_moves_between_threads_and_holds_little() {
     let key = member_key();
     let connecting = connect(&server.address, member_preamble(), &key, &identity, None);
     let tcp = TcpStream::connect(&server.address).await.unwrap();
-    let replies = accept(tcp, &identity, |_| Err(Refusal::Busy));
+    let replies = accept(tcp, &identity, |_| Err(Refusal::Busy), |_, _| true);
     for bytes in [bytes_of(&connecting), bytes_of(&replies)] {
         assert!(bytes < 8 << 10, "{bytes}");
     }
@@ -307,7 +307,7 @@ async fn every_refusal_reaches_the_client_with_a_hint() {
         let server = Server::start().await;
         let bob = bob();
         let (dialled, accepted) = tokio::join!(server.connect(), async {
-            accept(server.tcp().await, &bob, |_| Err(refusal)).await
+            accept(server.tcp().await, &bob, |_| Err(refusal), |_, _| true).await
         });
         assert!(matches!(accepted, Err(AcceptError::Refused(reason)) if reason == refusal));
         let message = dial_problem(dialled).to_string();

@@ -56,7 +56,9 @@ impl Server {
         let lookup = |preamble: &Preamble| {
             preamble.credential.psk(cluster_secret().cluster_hash(), &keyring())
         };
-        accept_within(time_limit, self.tcp().await, &bob(), lookup).await
+        accept_within(time_limit, self.tcp().await, &bob(), lookup, |_, _| true)
+            .await
+            .map(Option::unwrap)
     }
 
     pub(super) async fn connect(&self) -> Dialled {

@@ -205,6 +205,8 @@ impl Harness {
             | Effect::ProbePrimary { .. }
             | Effect::WrapKey(..)
             | Effect::RotateKey
+            | Effect::Reconnect(_)
+            | Effect::RestartAbove(_)
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => unreachable!("the node is in no cluster"),

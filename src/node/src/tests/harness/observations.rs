@@ -9,6 +9,10 @@ use super::{Harness, shop};
 use crate::NodeView;
 
 impl Harness {
+    pub(crate) fn now(&self) -> crate::Now {
+        self.now
+    }
+
     pub(crate) fn view(&self) -> NodeView {
         self.node.view()
     }

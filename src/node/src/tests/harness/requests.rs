@@ -46,6 +46,7 @@ impl Harness {
             | Response::Moves(_)
             | Response::SecretRotated(_)
             | Response::Rehearsed(_)
+            | Response::LockedOut(_)
             | Response::SecretsLocked(_)) => {
                 panic!("{other:?}")
             }
@@ -158,6 +159,7 @@ impl Harness {
             | Response::Moves(_)
             | Response::SecretRotated(_)
             | Response::Rehearsed(_)
+            | Response::LockedOut(_)
             | Response::SecretsLocked(_)) => {
                 panic!("{other:?}")
             }

@@ -659,9 +659,12 @@ impl Cluster {
             Effect::PrefetchImage(_) => self.prefetches.push(index),
             Effect::ReattachOverlay { .. } => {}
             Effect::LeftCluster => self.machines[index].api_events.push("left".to_owned()),
+            // No member is locked out here, so the answer would change nothing.
+            Effect::Reconnect(_) => {}
             Effect::UnwrapKey(..)
             | Effect::WrapKey(..)
             | Effect::RotateKey
+            | Effect::RestartAbove(_)
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_) => unreachable!(),
             Effect::Launch(launch) | Effect::Start(launch)
