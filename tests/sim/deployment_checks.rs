@@ -72,7 +72,9 @@ impl Simulation {
                 format!("{seen} of {} writes of {}", deployment.writes.len(), deployment.project)
             })
         });
-        if let Some(partial) = partial {
+        // A node that was set back acts on nothing until it has joined again, and only then counts superseded writes as seen.
+        let is_ready = || run.node.view().cluster.as_ref().is_none_or(|cluster| cluster.ready);
+        if let Some(partial) = partial.filter(|_| is_ready()) {
             self.fail(format!("n{index} has applied only {partial}"));
         }
         self.counters.add("deployment checks", self.deployments.deployments.len() as u64);
