@@ -4,7 +4,9 @@ import fcntl
 import itertools
 import os
 import struct
-from contextlib import suppress
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from programs import LabError, execute
@@ -56,6 +58,16 @@ class Disk:
         if witness.exists() and witness.read_bytes() == UNSYNCED:
             raise LabError(f"the power cut has kept {witness}, although that file was never synced")
         witness.unlink(missing_ok=True)
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        """The shell thaws the disk when its input ends, so also if this process is killed."""
+        script = 'fsfreeze --freeze "$0" || exit; echo; read -r _; fsfreeze --unfreeze "$0"'
+        words = ["sh", "-c", script, str(self.mount)]
+        with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as shell:
+            if not (shell.stdout and shell.stdout.readline()):
+                raise LabError(f"can't freeze {self.mount}")
+            yield
 
     def fill(self) -> None:
         with (self.mount / "filler").open("wb") as file:

@@ -13,6 +13,7 @@ import shutil
 import subprocess
 import threading
 import time
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
@@ -127,6 +128,11 @@ class Lab:
         self.journal.action(f": free the disk of {node}")
         with self.power_switch:
             self.own_disks[node].free()
+
+    def frozen_disk(self, node: str) -> AbstractContextManager:
+        self.journal.action(f": freeze the disk of {node} for a while")
+        self.last_act = time.time()
+        return self.own_disks[node].frozen()
 
     def erase_disk(self, node: str) -> None:
         self.journal.action(f"rm -r {self.disk(node)}/*")

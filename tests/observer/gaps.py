@@ -20,7 +20,8 @@ BLOG_GAPS = {
     "its rules blame each failed request and each lost process on a deployment, so no fault may occur": """
         blackout block-mesh-port crashing-service floating-address forge-down full-disk kill-process partition power-cut
         power-cut-primary-holder prune reboot receiver-down reload-firewall reload-sysctls replace-node restart-program
-        scale-on-full-disk stop-container unplug wide-route hung-primary one-way-partition pause-machine""",
+        scale-on-full-disk stop-container unplug wide-route hung-primary one-way-partition pause-machine
+        frozen-disk long-absence old-snapshot small-packets wrong-clock""",
     "it stops or starts containers without a new version, which the rules for versions could not tell from a fault": """
         down down-other-file node-reboot pause restart restart-one restart-rolling scale-web stop stop-one""",
     "it needs an application at rest, and deploys no version": "cluster-upgrade idle init push-invalid",

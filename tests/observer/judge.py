@@ -15,6 +15,7 @@ RULES = {
     7: "Once",
     8: "One holder",
     9: "No loop",
+    10: "The right cause",
     # The rules for versions.
     11: "A migration ends by itself",
     12: "Migrations come first",

@@ -56,7 +56,7 @@ class Plan:
 
     @property
     def needs_own_disks(self) -> bool:
-        return self.setup["disks"] == "own" or self.has("full-disk") or self.has("scale-on-full-disk")
+        return self.setup["disks"] == "own" or any(map(self.has, ("full-disk", "scale-on-full-disk", "frozen-disk")))
 
     def has(self, name: str) -> bool:
         return any(action and action.kind.name == name for step in self.steps for action in (step.action, step.fault))

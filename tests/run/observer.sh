@@ -14,10 +14,10 @@ suite_observer() {
     fi
 }
 
-# These seeds are chosen for their commands and the faults of machines. `deep-observer-machines` has the rest.
+# These seeds are chosen for their commands and the faults of machines. The next two suites have the rest.
 suite_deep_observer() {
     local drawn=(--setup migration=job --without cluster-upgrade unplug prune reload-firewall reload-sysctls
-        block-mesh-port wide-route crashing-service failed-update)
+        block-mesh-port wide-route crashing-service failed-update frozen-disk long-absence old-snapshot small-packets wrong-clock)
     tests "observer" "${OBSERVE[@]}" --seeds 9865 6247 --steps 10 --labs 2 "${drawn[@]}"
     tests "observer on postgres" "${OBSERVE[@]}" --seeds 155717 --steps 10 --database postgres "${drawn[@]}"
 }
@@ -33,6 +33,12 @@ suite_deep_observer_machines() {
     tests "observer with another user" "${OBSERVE[@]}" --seeds 9865 --setup 'disks=own migration=plain' --step prune \
         --step reload-sysctls --step block-mesh-port --step wide-route --step damage-repository --step up \
         --step 'rollback-with-data migration=succeeds while crashing-service'
+}
+
+suite_deep_observer_time() {
+    tests "observer while time passes" "${OBSERVE[@]}" --seeds 12 --setup 'disks=own start=cluster migration=job' \
+        --step 'old-snapshot rotations=1' --step 'wrong-clock node=owner error=year-ahead end=correction' --step frozen-disk \
+        --step small-packets --step 'long-absence rotations=34' --step 'wrong-clock node=standby error=8h-behind end=restart'
 }
 
 suite_deep_blog() {

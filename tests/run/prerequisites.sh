@@ -14,7 +14,7 @@ PACKAGES=(
     ip:iproute2 nft:nftables iptables:iptables
     dig:bind9-dnsutils named:bind9 dnsmasq:dnsmasq-base age:age pebble:pebble
     rsync:rsync restic:restic rclone:rclone sqlite3:sqlite3 /usr/lib/postgresql:postgresql etcd:etcd-server
-    ssh:openssh-client /usr/sbin/sshd:openssh-server
+    faketime:faketime ssh:openssh-client /usr/sbin/sshd:openssh-server
     ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba /usr/lib/python3/dist-packages/aiosmtpd:python3-aiosmtpd
 )
 # Only the deep suites need these.

@@ -7,7 +7,8 @@
 SUITES_THAT_BUILD=(docs-and-benches library)
 # These run beside the end-to-end tests. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
 SUITES_BESIDE=(
-    observer deep-portability deep-packaging deep-walkthroughs deep-examples deep-observer deep-observer-machines deep-sim
+    observer deep-portability deep-packaging deep-walkthroughs deep-examples deep-observer deep-observer-machines
+    deep-observer-time deep-sim
 )
 # These need most of the machine, so they follow the end-to-end tests. With less than one core, the standbys of the site's
 # PostgreSQL fall behind, and its commits wait for them for minutes.
@@ -167,6 +168,6 @@ suite_deep_sim() {
     export FIZZ_SIM_VOLUME_SEEDS="${FIZZ_SIM_VOLUME_SEEDS:-0..200}" FIZZ_SIM_DATA_SEEDS="${FIZZ_SIM_DATA_SEEDS:-0..1000}"
     export FIZZ_SIM_MIGRATION_SEEDS="${FIZZ_SIM_MIGRATION_SEEDS:-0..200}" FIZZ_SIM_OPERATOR_SEEDS="${FIZZ_SIM_OPERATOR_SEEDS:-0..1000}"
     export FIZZ_SIM_REPLICA_SEEDS="${FIZZ_SIM_REPLICA_SEEDS:-0..200}" FIZZ_SIM_GROUP_SEEDS="${FIZZ_SIM_GROUP_SEEDS:-0..200}"
-    export FIZZ_SIM_FLOATING_SEEDS="${FIZZ_SIM_FLOATING_SEEDS:-0..1000}"
+    export FIZZ_SIM_FLOATING_SEEDS="${FIZZ_SIM_FLOATING_SEEDS:-0..1000}" FIZZ_SIM_TIME_SEEDS="${FIZZ_SIM_TIME_SEEDS:-0..1000}"
     tests "sim" optimised_simulator
 }
