@@ -67,13 +67,24 @@ impl Restic {
         host: &str,
         keep: &BTreeMap<&str, u32>,
     ) -> Result<(), ResticError> {
-        // This is the clock that restic takes the times of snapshots from.
-        let now = WallTime(u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0));
-        self.remove(&self.expired(volume, host, keep, now).await?, |_| {}).await
+        self.remove(&self.expired(volume, host, keep).await?, |_| {}).await
     }
 
     /// A host's backups of a volume that have expired under the rules of `keep`. Without rules, none has.
     pub async fn expired(
+        &self,
+        volume: &str,
+        host: &str,
+        keep: &BTreeMap<&str, u32>,
+    ) -> Result<Vec<Snapshot>, ResticError> {
+        // This is the clock that restic takes the times of snapshots from.
+        let now = WallTime(u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0));
+        self.expired_at(volume, host, keep, now).await
+    }
+
+    /// The backups that have [expired](Self::expired) at a time.
+    #[doc(hidden)]
+    pub async fn expired_at(
         &self,
         volume: &str,
         host: &str,

@@ -110,7 +110,7 @@ async fn retention_removes_only_old_backups_of_its_volume_and_does_not_count_emp
     testbed.pass(&restic, volume, None).await;
     restic.forget_first_passes(volume, "a").await.unwrap();
     let keep = [("last", 1)].into();
-    let expired = restic.expired(volume, "a", &keep, WallTime(u64::MAX)).await.unwrap();
+    let expired = restic.expired(volume, "a", &keep).await.unwrap();
     restic.apply_retention(volume, "a", &keep).await.unwrap();
     let describe = |it: &Snapshot| (it.local_time.day(), it.description.bytes, it.description.mark);
     let removed: Vec<_> = expired.iter().map(describe).collect();

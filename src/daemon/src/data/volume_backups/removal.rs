@@ -43,7 +43,7 @@ pub(super) async fn expire(
         return Ok(());
     }
     let now = view.deletion_time(context.clock.now());
-    let expired = restic.expired(source.as_str(), &context.node_name, &spec.keep, now).await?;
+    let expired = restic.expired_at(source.as_str(), &context.node_name, &spec.keep, now).await?;
     let removal = restic.remove(&expired, |snapshot| {
         events::removed(context, source, snapshot, "expired");
         backup.removed.push(render(snapshot));
