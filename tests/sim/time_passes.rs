@@ -154,7 +154,16 @@ impl Simulation {
                 ));
             }
         }
+        // It must not forget that, or its changes would win against the operator's later ones.
+        if self.random.below(2) == 0 {
+            self.isolate_victim();
+        }
         self.carry_on(wishes);
+        let victim = self.machines[VICTIM].run.as_ref().map(|run| run.node.view().base.cluster);
+        if victim.flatten().is_some_and(|cluster| cluster.clock_error_ms.is_none()) {
+            self.fail(format!("n{VICTIM} has forgotten that its clock is wrong"));
+        }
+        self.heal_partitions();
         self.machines[VICTIM].skew = 0;
     }
 

@@ -211,7 +211,10 @@ fn secrets_table(list: &[Secret], now: WallTime) -> String {
         let scope = if secret.scope == "*" { "all projects" } else { &secret.scope };
         let used_by =
             if secret.used_by.is_empty() { "-".into() } else { secret.used_by.join(", ") };
-        [secret.name.clone(), scope.to_owned(), ago(now, secret.changed_ms), used_by]
+        // A wrong clock has dated it.
+        let changed =
+            if secret.changed_ms == 0 { "unknown".to_owned() } else { ago(now, secret.changed_ms) };
+        [secret.name.clone(), scope.to_owned(), changed, used_by]
     });
     columns(["NAME", "SCOPE", "CHANGED", "USED BY"], rows)
 }
@@ -301,7 +304,7 @@ mod tests {
         Secret {
             name: name.into(),
             scope: scope.into(),
-            changed_ms: 0,
+            changed_ms: 1_000,
             used_by: used_by.iter().map(|text| (*text).to_owned()).collect(),
         }
     }
@@ -313,7 +316,7 @@ mod tests {
 NAME   SCOPE          CHANGED         USED BY
 db     all projects   2 minutes ago   blog/db, shop/db
 key    shop/web       2 minutes ago   -";
-        assert_eq!(secrets_table(&list, WallTime(120_000)), expected);
+        assert_eq!(secrets_table(&list, WallTime(121_000)), expected);
     }
 
     #[test]

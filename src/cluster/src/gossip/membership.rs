@@ -22,10 +22,10 @@ const TIME_PACKETS: EncodingVersion = EncodingVersion(16);
 
 impl Gossip {
     /// How far this node's wall clock is ahead of the median of all reachable members' clocks, in milliseconds. `None`
-    /// with fewer than two peers, as a single other clock may be the wrong one.
+    /// with fewer than two peers, as a single other clock may be the wrong one, unless more have shown a large error before.
     #[must_use]
     pub fn clock_error(&self) -> Option<i64> {
-        error_from_median(self.clock_offsets().collect())
+        error_from_median(self.clock_offsets().collect()).or(self.peer_clocks.known_error())
     }
 
     /// How far the clocks of the reachable peers are ahead of this node's, in milliseconds.
@@ -63,6 +63,7 @@ impl Gossip {
         now: Now,
     ) {
         self.peer_clocks.record_time(peer, wall, now);
+        self.peer_clocks.remember_error(self.clock_offsets().collect());
         if wants_reply {
             let reply = Packet::Time { wall: now.wall, wants_reply: false };
             self.outputs.push(Output::Send(peer, reply));

@@ -18,6 +18,9 @@ const PEERS_ASKED_MIN: usize = 3;
 /// A clock that moves this far between two readings was set, and may have been set by hours.
 const STEP_MIN: u64 = 2_000;
 
+/// A smaller error may be corrected by slewing the clock, which looks like no change.
+const KNOWN_ERROR_MIN: u64 = 30_000;
+
 /// The clocks of the peers.
 #[derive(Debug, Default)]
 pub(super) struct PeerClocks {
@@ -28,6 +31,8 @@ pub(super) struct PeerClocks {
     told_count: usize,
     /// Whether one of them was hours away.
     has_seen_wrap: bool,
+    /// A large error of this member's clock that the others have shown, until that clock is set.
+    known_error: Option<i64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -93,6 +98,18 @@ impl PeerClocks {
         self.told_count += usize::from(!matches!(clock.wraps, Wraps::Told(_)));
         self.has_seen_wrap |= wraps != 0;
         clock.wraps = Wraps::Told(wraps);
+    }
+
+    /// Keeps what the `offsets` of the reachable peers show, as a member that is cut off must not trust a wrong clock again.
+    pub(super) fn remember_error(&mut self, offsets: Vec<i64>) {
+        let is_large = |millis: &i64| millis.unsigned_abs() > KNOWN_ERROR_MIN;
+        if offsets.len() > 1 || !offsets.iter().all(is_large) {
+            self.known_error = error_from_median(offsets).filter(is_large);
+        }
+    }
+
+    pub(super) fn known_error(&self) -> Option<i64> {
+        self.known_error
     }
 
     /// Forgets a peer's clock, which may be another one when the peer returns.
@@ -175,6 +192,18 @@ mod tests {
         assert_eq!(clocks.offsets().count(), 1);
         clocks.follow_own_clock(Now { wall: NOW.wall + Millis::from_secs(8 * 3_600), ..NOW });
         assert_eq!(clocks.offsets().count(), 0);
+    }
+
+    #[test]
+    fn a_large_error_is_known_until_the_clock_is_set() {
+        let mut clocks = PeerClocks::default();
+        clocks.follow_own_clock(NOW);
+        for offsets in [vec![-HOUR, -HOUR], vec![-HOUR], vec![]] {
+            clocks.remember_error(offsets);
+            assert_eq!(clocks.known_error(), Some(HOUR));
+        }
+        clocks.follow_own_clock(Now { wall: WallTime(NOW.wall.0 - HOUR.unsigned_abs()), ..NOW });
+        assert_eq!(clocks.known_error(), None);
     }
 
     #[test]
