@@ -478,7 +478,7 @@ fn refusal_problem(refusal: &Refusal) -> ProblemType {
             S::INSUFFICIENT_STORAGE,
             K::StorageUnavailable,
             "the node's disk is not writable",
-            "free up space on the disk of its `data_dir`, or make it writable; then try again"
+            "check that the disk of its `data_dir` has free space, is writable and responds; then try again"
                 .into(),
         ),
         Refusal::Conflict(_) => {

@@ -125,6 +125,13 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
     let impact = "nodes detect failures over UDP: a node whose packets are lost is marked dead, and its containers are \
          started elsewhere";
     match (&peer.report, peer.answers_udp) {
+        (_, false) if peer.has_other_ip_version && (peer.report.is_ok() || peer.state == NodeState::Alive) => Some(
+            Finding::failed(format!("{name} does not answer this node over UDP, and the two use different IP versions"))
+                .seen(format!("{name} is running, and is known at {address}"))
+                .why(impact)
+                .fix(format!("set `cluster.listen: \"[::]:{port}\"` in /etc/fizz/config.yaml on both nodes, and restart fizz"))
+                .fix("or set `cluster.advertise` on one of them to an address of the other's version"),
+        ),
         (Ok(report), false) => {
             let (fault, direction) = match (report.udp_arrives_there, peer.udp_arrives_here) {
                 (true, false) => (
@@ -252,6 +259,12 @@ mod tests {
         let alone = check(&ports(Holder::Nobody), &Err("no cluster".to_owned()));
         assert_eq!(alone.severity, Severity::Ok);
         assert_eq!(alone.summary, "UDP 7780, TCP 7780 and UDP 7781 are free; no cluster");
+    }
+
+    #[test]
+    fn different_ip_versions_are_not_blamed_on_a_firewall() {
+        let check = run_check(|peer| (peer.answers_udp, peer.has_other_ip_version) = (false, true));
+        assert!(check.summary.ends_with("the two use different IP versions"), "{check:?}");
     }
 
     #[test]

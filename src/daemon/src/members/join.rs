@@ -209,17 +209,17 @@ fn describe_dial_error(error: &DialError) -> String {
     error.to_string()
 }
 
-/// Refuses a node whose address is of an IP version in which it would find no address of this one.
+/// Refuses a node whose address is of an IP version in which it would find no address of some member.
 fn check_address_family(admin: &ClusterAdmin, newcomer: SocketAddr) -> Result<(), String> {
     let state = admin.state();
-    let Some(own) = state.nodes().get(&admin.identity().id()) else { return Ok(()) };
-    match own.address {
-        Some(address) if own.address_in_family_of(newcomer.ip()).is_none() => Err(format!(
+    let mut members = state.members().filter_map(|(_, node)| Some((node, node.address?)));
+    match members.find(|(node, _)| node.address_in_family_of(newcomer.ip()).is_none()) {
+        Some((node, address)) => Err(format!(
             "this node would be reached at {newcomer}, and node `{}` only at {address}, so the two have no IP version in \
              common; set `cluster.advertise` on one of them to an address of the other's version",
-            own.name
+            node.name
         )),
-        Some(_) | None => Ok(()),
+        None => Ok(()),
     }
 }
 
