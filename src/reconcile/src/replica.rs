@@ -147,13 +147,18 @@ fn supersedes(
 }
 
 /// Whether a container is made from its replica's target template. If the replica may not be updated, any template
-/// counts.
+/// counts, unless the container has never started: its version may have been superseded before its migration completed.
 fn has_target_template(
     container: &ContainerView<'_>,
     service: &ServiceRecord,
     ctx: ReplicaContext<'_>,
 ) -> bool {
-    container.matches_template(&service.template) || !ctx.update.may_update
+    let record = container.record;
+    let has_started =
+        record.state != ContainerState::Pending || record.created < record.state_since;
+    let is_previous = service.previous.as_ref().is_none_or(|it| container.matches_template(it));
+    container.matches_template(&service.template)
+        || (!ctx.update.may_update && (has_started || is_previous))
 }
 
 fn steps_to_run(

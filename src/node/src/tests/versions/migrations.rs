@@ -58,6 +58,24 @@ fn a_service_that_is_still_returning_to_a_version_waits_for_the_next_migration()
 }
 
 #[test]
+fn a_container_that_waits_for_a_migration_does_not_start_when_its_version_is_superseded() {
+    for kind in KINDS {
+        let mut shop = Shop::deployed(kind);
+        // A replica that can't recover gets its new container at once.
+        shop.harness.refuse_image("web:1");
+        shop.harness.remove_externally("shop-web-1");
+        shop.settle();
+        shop.deploy(2);
+        shop.deploy(3);
+        assert_eq!(shop.running(), "db migrate:2 worker:1", "{kind:?}");
+        shop.end_migration(1);
+        assert_eq!(shop.running(), "db migrate:3 worker:1", "{kind:?}");
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db web:3 worker:3", "{kind:?}");
+    }
+}
+
+#[test]
 fn a_queued_migration_never_runs_once_a_later_version_has_dropped_it() {
     let changes: [fn(&mut Shop); 3] = [
         |shop| shop.deploy(3),
