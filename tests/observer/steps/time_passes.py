@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -64,10 +65,13 @@ def wrong_clock(shop: Installation, node: str, error: str, end: str) -> None:
     """The daemon starts with a wrong clock, and works with it. Then the clock is set, or the daemon starts again."""
     name = shop.nodes[node]
     other = shop.fizz.living_node(but=name)
+    began = time.time()
     with shop.failing(name), only_cause(shop, "clock"), stopped_daemon(shop, name):
         with daemon_with_clock(shop, name, CLOCK_ERRORS[error]) as offset_file:
             expect_clock_problem(shop, name, CLOCK_ERRORS[error])
             shop.deploy(shop.next_version(), node=other)
+            if len([it for it in shop.pager.alerts(since=began) if it["kind"] == "clock_wrong"]) > 1:
+                raise Violation(3, f"the pager gets the wrong clock of {name} again and again")
             if end == "correction":
                 shop.journal.action(f"echo +0 >{offset_file}")
                 offset_file.write_text("+0\n")
@@ -196,7 +200,8 @@ def daemon_with_clock(shop: Installation, node: str, seconds: int) -> Iterator[P
     shop.journal.action(f": start the daemon of {node} with a clock that is {seconds:+} s off")
     with (folder / "fizz.log").open("a") as log:
         daemon = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-    # Otherwise it ends with the lab.
-    yield offset_file
-    end_program(shop, node, DAEMON)
-    daemon.wait()
+    try:
+        yield offset_file
+    finally:
+        end_program(shop, node, DAEMON)
+        daemon.wait()

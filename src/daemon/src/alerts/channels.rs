@@ -67,7 +67,7 @@ impl Duty for AlertManager {
                 Outbox::new(name.clone(), view.me).resume(self.undelivered.of(channel))
             });
             (
-                outbox.next_message(&memory.tracker, &view.state, turn, self.clock.now()),
+                outbox.next_message(&memory.tracker, &view.state, turn, self.shared_now()),
                 outbox.undelivered(),
             )
         };
@@ -102,12 +102,12 @@ impl AlertManager {
             match result {
                 Ok(()) => {
                     info!(%name, firing = message.firing.len(), resolved = message.resolved.len(), "sent a notification");
-                    outbox.delivered(&message, self.clock.now());
+                    outbox.delivered(&message, self.shared_now());
                     ChannelAction::Delivered(message.entries)
                 }
                 Err(rejection) => {
                     warn!(%name, why = rejection.reason, "can't send a notification");
-                    ChannelAction::Failed(outbox.failed(rejection, self.clock.now()))
+                    ChannelAction::Failed(outbox.failed(rejection, self.shared_now()))
                 }
             }
         };
@@ -129,7 +129,7 @@ impl AlertManager {
         let result = self.deliver(&destination, &Message::default()).await;
         let Some(channel) = self.node.view().state.channels().get(name).cloned() else { return };
         let age = Millis(
-            self.clock.now().wall.0.saturating_sub(channel.last_delivery.unwrap_or_default().0),
+            self.shared_now().wall.0.saturating_sub(channel.last_delivery.unwrap_or_default().0),
         );
         let is_news = match result {
             Ok(()) => channel.failure.is_some() || age >= HEARTBEAT_RECORD_INTERVAL,
@@ -144,7 +144,7 @@ impl AlertManager {
     pub(super) async fn send_test(&self, name: &ChannelName) -> Result<(), String> {
         let destination = self.open(&self.node.view(), name)?;
         let message =
-            Message { id: format!("msg_test{}", self.clock.now().wall.0), ..Message::default() };
+            Message { id: format!("msg_test{}", self.shared_now().wall.0), ..Message::default() };
         let result = self.deliver(&destination, &message).await;
         self.record(name, action_for(result.clone())).await;
         result.map_err(|rejection| rejection.reason)
@@ -171,7 +171,7 @@ impl AlertManager {
             let result = smtp_client::send(email, &message.id, roots).await;
             return result.map_err(|why| destination.email_rejection(&why));
         }
-        let request = destination.request(&notification, &message.id, self.clock.now().wall)?;
+        let request = destination.request(&notification, &message.id, self.shared_now().wall)?;
         let response = http_client::send(request, destination.reads_successes()).await;
         destination
             .check_response(&response.map_err(|why| format!("{}: {why}", destination.host()))?)

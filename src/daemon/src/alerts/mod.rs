@@ -21,7 +21,7 @@ use fizz_alerts::{
 use fizz_api::{self as api, EventLog, Federation};
 use fizz_history::History;
 use fizz_io::{lock, tick};
-use fizz_model::{ChannelName, RuntimeId, WallTime};
+use fizz_model::{ChannelName, Now, RuntimeId, WallTime};
 use fizz_node::NodeView;
 use fizz_runtime::Runtime;
 use fizz_wire::{Alert, Event, EventKind};
@@ -116,6 +116,12 @@ impl AlertManager {
         }
     }
 
+    /// The time by which all nodes date their notifications, also if this node's clock is wrong.
+    fn shared_now(&self) -> Now {
+        let now = self.clock.now();
+        Now { wall: self.node.view().shared_time(now.wall), ..now }
+    }
+
     fn memory(&self) -> MutexGuard<'_, Memory> {
         lock(&self.memory.0)
     }
@@ -196,8 +202,8 @@ impl AlertManager {
     /// Looks for problems, and publishes those that begin or end.
     fn check(&self, view: &NodeView) -> Report {
         let mut memory = self.memory();
-        let now = self.clock.now();
-        let mut assessment = self.assess(view, &memory.facts, now.wall);
+        let mut assessment = self.assess(view, &memory.facts, self.clock.now().wall);
+        let now = self.shared_now();
         memory.deadlines.enforce(&mut assessment, now.monotonic);
         let mut redactors = BTreeMap::new();
         assessment.redact(|project, text| {

@@ -179,7 +179,7 @@ pub(super) fn new_container_record(
 ) -> ContainerRecord {
     ContainerRecord {
         desired_image: template.image.clone(),
-        state_since: store.shared_time(now),
+        state_since: now.wall,
         handled_restart_requests: service.restart_requests,
         handled_start_requests: service.start_requests.into(),
         ..ContainerRecord::pending(id, store.me, key.clone(), template.hash, now.wall)

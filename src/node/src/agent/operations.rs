@@ -55,10 +55,9 @@ impl ContainerAgent {
         let service = store.state.services().get(&record.service);
         let (restarts, starts) =
             service.map_or((0, 0), |service| (service.restart_requests, service.start_requests));
-        let since = store.shared_time(now);
         store.update_container_record(id, now, |record| {
             record.state = ContainerState::Pending;
-            record.state_since = since;
+            record.state_since = now.wall;
             record.reason.clone_from(&reason);
             record.exit_code = None;
             record.passes_primary_check = false;

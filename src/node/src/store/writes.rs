@@ -156,10 +156,9 @@ impl Store {
         let keeps_reason = reason.is_none()
             && state.is_up()
             && record.parsed_reason().is_some_and(ContainerReason::is_restart);
-        let since = self.shared_time(now);
         self.update_container_record(id, now, |record| {
             record.state = state;
-            record.state_since = since;
+            record.state_since = now.wall;
             if !keeps_reason {
                 record.reason.clone_from(&reason);
             }

@@ -46,11 +46,6 @@ impl Store {
         proven.min(self.cluster.skew_corrected_time(now))
     }
 
-    /// The time to store in a record by which other nodes measure an age.
-    pub(crate) fn shared_time(&self, now: Now) -> WallTime {
-        corrected(now.wall, self.cluster.clock_error_ms())
-    }
-
     /// Believes the wall clock, unless the other members contradict it.
     pub(crate) fn confirm_clock(&mut self, reading: Now) {
         if self.cluster.clock_problem().is_none() {
@@ -69,7 +64,9 @@ impl NodeView {
     /// A reading of this node's clock, by the other members' clocks if it is far off.
     #[must_use]
     pub fn shared_time(&self, wall: WallTime) -> WallTime {
-        corrected(wall, self.cluster.as_ref().and_then(|cluster| cluster.clock_error_ms))
+        let error = self.cluster.as_ref().and_then(|cluster| cluster.clock_error_ms);
+        let error = error.filter(|_| self.is_clock_far_off()).unwrap_or(0);
+        WallTime(wall.0.saturating_add_signed(error.saturating_neg()))
     }
 
     /// Whether the other members' clocks are so far from this node's that it misjudges the age of their work.
@@ -78,10 +75,4 @@ impl NodeView {
         let error = self.cluster.as_ref().and_then(|cluster| cluster.clock_error_ms);
         error.is_some_and(|error| error.unsigned_abs() > AGREEMENT_MAX.0)
     }
-}
-
-/// A small error is left alone, as the times of the engine and of files have it, too.
-fn corrected(wall: WallTime, error_ms: Option<i64>) -> WallTime {
-    let error = error_ms.filter(|error| error.unsigned_abs() > AGREEMENT_MAX.0).unwrap_or(0);
-    WallTime(wall.0.saturating_add_signed(error.saturating_neg()))
 }
