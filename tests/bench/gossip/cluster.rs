@@ -398,6 +398,7 @@ fn event_name(event: &Event) -> &'static str {
         | Event::ProbeMembers(_)
         | Event::DuplicateFound(..)
         | Event::Reconnected(..)
+        | Event::ClockConfirmed(_)
         | Event::IngressHealth(..)
         | Event::DataReported(..)
         | Event::DiskFull(_)
