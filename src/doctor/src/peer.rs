@@ -26,8 +26,6 @@ pub struct Peer {
     pub path: Option<MeshPath>,
     /// The addresses of other machines that have the keys of the same node.
     pub duplicates: Vec<SocketAddr>,
-    /// Whether its advertised address and this node's are of different IP versions.
-    pub has_other_ip_version: bool,
 }
 
 /// Another member that accepts a TCP connection, but gives no report on it. That says nothing about a firewall.
@@ -103,6 +101,5 @@ pub(super) fn healthy_peer(name: &str) -> Peer {
             measured_mtu: Some(1420),
         }),
         duplicates: vec![],
-        has_other_ip_version: false,
     }
 }

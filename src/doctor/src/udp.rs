@@ -52,7 +52,7 @@ pub(super) fn check(ports: &[PortFacts], peers: &FactResult<Vec<Peer>>) -> Check
             findings.extend(
                 peers
                     .iter()
-                    .flat_map(|peer| [datagram_finding(peer), mesh_finding(peer)])
+                    .flat_map(|peer| [datagram_finding(peer, ports), mesh_finding(peer)])
                     .flatten(),
             );
             match peers.len() {
@@ -116,7 +116,7 @@ fn port_in_use(facts: &PortFacts, program: &str) -> Finding {
 }
 
 /// The finding if datagrams or streams between this node and a member do not arrive.
-fn datagram_finding(peer: &Peer) -> Option<Finding> {
+fn datagram_finding(peer: &Peer, ports: &[PortFacts]) -> Option<Finding> {
     let Some(address) = peer.address else {
         return Some(Finding::unchecked(format!("the address of {} is unknown", peer.name)));
     };
@@ -124,8 +124,14 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
     let port = address.port();
     let impact = "nodes detect failures over UDP: a node whose packets are lost is marked dead, and its containers are \
          started elsewhere";
+    // An unspecified address may stand for both versions.
+    let has_other_ip_version = ports.iter().any(|own| {
+        own.setting == "cluster.listen"
+            && !own.address.ip().is_unspecified()
+            && own.address.is_ipv4() != address.is_ipv4()
+    });
     match (&peer.report, peer.answers_udp) {
-        (_, false) if peer.has_other_ip_version && (peer.report.is_ok() || peer.state == NodeState::Alive) => Some(
+        (_, false) if has_other_ip_version && (peer.report.is_ok() || peer.state == NodeState::Alive) => Some(
             Finding::failed(format!("{name} does not answer this node over UDP, and the two use different IP versions"))
                 .seen(format!("{name} is running, and is known at {address}"))
                 .why(impact)
@@ -263,7 +269,9 @@ mod tests {
 
     #[test]
     fn different_ip_versions_are_not_blamed_on_a_firewall() {
-        let check = run_check(|peer| (peer.answers_udp, peer.has_other_ip_version) = (false, true));
+        let mut ports = ports(Holder::Fizz);
+        ports[0].address = "[fd00::1]:7780".parse().unwrap();
+        let check = check(&ports, &Ok(vec![Peer { answers_udp: false, ..healthy_peer("b") }]));
         assert!(check.summary.ends_with("the two use different IP versions"), "{check:?}");
     }
 

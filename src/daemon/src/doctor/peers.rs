@@ -144,10 +144,6 @@ impl DaemonChecks {
         let now = self.clock.now().monotonic;
         let status = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
         let name = view.state.nodes().get(&id).map(|node| node.name.to_string());
-        let is_ipv4 =
-            |id| Some(view.state.nodes().get(&id)?.address?.ip().to_canonical().is_ipv4());
-        let has_other_ip_version =
-            is_ipv4(id).zip(is_ipv4(self.me)).is_some_and(|(its, own)| its != own);
         let run_id = result.as_ref().ok().map(|(run_id, _)| run_id.clone());
         Ok(Peer {
             name: name.unwrap_or_else(|| id.to_string()),
@@ -157,7 +153,6 @@ impl DaemonChecks {
             udp_arrives_here: is_recent(contact.last_datagram, now),
             report: result.map(|(_, report)| report),
             path,
-            has_other_ip_version,
             duplicates: self.find_duplicates(id, run_id, &contact, now).await,
         })
     }
