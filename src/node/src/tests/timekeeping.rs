@@ -70,6 +70,8 @@ fn a_clock_that_is_behind_changes_no_time() {
     let mut harness = Harness::new();
     harness.set_clock(WallTime(START + YEAR));
     harness.deliver(Event::ClockConfirmed(harness.now()));
+    // As after a restart, the records are later than the proven time.
+    harness.set_clock(WallTime(START + YEAR + HOUR / 2));
     harness.up(json!({"web": {"image": "web"}}));
     silence(&mut harness, "shop", START + YEAR + HOUR);
     let_clock_settle(&mut harness);

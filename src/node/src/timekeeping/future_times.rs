@@ -58,7 +58,8 @@ impl Present {
 }
 
 pub(super) fn repair(store: &mut Store, proven: ProvenTime, now: Now) {
-    if !store.cluster.may_write() {
+    // After a restart, the proven time is earlier than the last records. A clock that is behind must not date them anew.
+    if !store.cluster.may_write() || proven.at(now).is_far_ahead_of(now.wall) {
         return;
     }
     let present = Present { proven, now };
