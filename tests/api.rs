@@ -41,6 +41,8 @@ mod rollouts;
 mod scrapes;
 #[path = "api/secrets.rs"]
 mod secrets;
+#[path = "api/single_sign_on/mod.rs"]
+mod single_sign_on;
 #[path = "api/status.rs"]
 mod status;
 #[path = "api/upgrades.rs"]

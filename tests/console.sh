@@ -4,7 +4,8 @@
 # The binary (default: target/debug/fizz) runs a lab of three nodes. The browser and `fizz console` run in the network of
 # node c, so they reach nothing but the lab. With --bench, it measures the console instead. With --delivery, it runs
 # the long scenario of a repository with PostgreSQL, and prints its clicks and seconds. With --application, a login without
-# root runs an application with a Dockerfile and a data directory.
+# root runs an application with a Dockerfile and a data directory. With --sign-on, a team signs in with the Gitea
+# whose binary FIZZ_TEST_GITEA names.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/machine.sh"
 
@@ -19,6 +20,7 @@ main() {
     [[ ${1:-} != --bench ]] || { script=bench.js && shift; }
     [[ ${1:-} != --delivery ]] || { script=delivery.test.js && PACKAGES+=(/usr/lib/postgresql:postgresql) && shift; }
     [[ ${1:-} != --application ]] || { script=application.test.js && shift; }
+    [[ ${1:-} != --sign-on ]] || { script=sign-on.test.js && shift; }
     need_root
     plan_node || die "$obstacle"
     need_packages "${PACKAGES[@]}"

@@ -70,7 +70,7 @@ async fn expect_rights(role: &str, projects: &[&str]) {
                 && (scope != "engine" || role == "admin")
                 && (!is_limited
                     || project == "shop"
-                    || ["common", "container"].contains(&scope.as_str()));
+                    || ["common", "container", "visitor"].contains(&scope.as_str()));
             let (example, body) = example_request(path, scope, project);
             let request = request_with_token(&token, method, &example, body);
             if is_allowed && path == "/v1/events" {

@@ -44,7 +44,7 @@ use tokio::{
 
 use crate::{
     client::{Client, HttpResponse, TIMEOUT, exchange},
-    no_cluster::{NoCluster, Problems, history, images, pull_times},
+    no_cluster::{LoneNode, NoCluster, Problems, history, images, pull_times, scramble},
 };
 
 const NODE_ID: NodeId = NodeId(7);
@@ -110,14 +110,14 @@ impl Harness {
             runtime: Arc::new(Docker::new(directory.join("no-docker"))),
             taken_ports_and_names: Arc::new(|_| Box::pin(async { Ok(BTreeSet::new()) })),
             seal: Arc::new(|_, bytes| {
-                let ciphertext = bytes.iter().map(|byte| byte ^ 0x55).collect();
+                let ciphertext = scramble(bytes);
                 let mut fingerprint = [0; 16];
                 for (index, byte) in bytes.iter().enumerate() {
                     fingerprint[index % 16] ^= byte;
                 }
                 Ok(SealedSecret { ciphertext, fingerprint })
             }),
-            cluster: Arc::new(NoCluster),
+            cluster: Arc::new(LoneNode(Some(view_sender.subscribe()))),
             authority: Arc::new(Authority::new(&[5; 32])),
             clock: Arc::new(|| Now {
                 monotonic: MonotonicTime(2_000_000),

@@ -10,7 +10,7 @@ use fizz_api::{
     Ingress, LockStatus, MemberStream, NewToken, TokenStatus, wire,
 };
 use fizz_certificates::acme::Registration;
-use fizz_cluster::gossip::Epoch;
+use fizz_cluster::{gossip::Epoch, secrets::VaultError, state::SecretPath};
 use fizz_daemon::{clock::Clock, pull_times::PullTimes, store::Store};
 use fizz_federation::{Invitation, LINK_PORT};
 use fizz_history::{History, SIZE_MIN};
@@ -127,7 +127,21 @@ impl Host for NoCluster {
     }
 }
 
-impl Cluster for NoCluster {
+/// The operations on the cluster of a node that is in none. With the node's views, it opens what [`scramble`] has sealed.
+pub(crate) struct LoneNode(pub(crate) Option<watch::Receiver<Arc<NodeView>>>);
+
+/// Stands for the encryption of secrets, and is its own inverse.
+pub(crate) fn scramble(bytes: &[u8]) -> Vec<u8> {
+    bytes.iter().map(|byte| byte ^ 0x55).collect()
+}
+
+impl Cluster for LoneNode {
+    fn open_secret(&self, path: &SecretPath) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
+        let sealed =
+            self.0.as_ref().and_then(|views| views.borrow().state.secrets().get(path).cloned());
+        Ok(sealed.map(|sealed| Zeroizing::new(scramble(&sealed.ciphertext))))
+    }
+
     fn name_and_id(&self) -> (String, Option<ClusterId>) {
         ("fizz".to_owned(), None)
     }

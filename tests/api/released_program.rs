@@ -35,7 +35,7 @@ use tokio::{
     sync::{mpsc, watch},
 };
 
-use crate::no_cluster::{NoCluster, history, images, pull_times};
+use crate::no_cluster::{LoneNode, NoCluster, history, images, pull_times};
 
 const COMPOSE_FILE: &str = "name: shop\nservices:\n  web:\n    image: nginx\n    restart: always\n";
 
@@ -211,7 +211,7 @@ fn serve_api(daemon: Arc<Mutex<Daemon>>, directory: &Path) -> Client {
         seal: Arc::new(|_, bytes| {
             Ok(SealedSecret { ciphertext: bytes.into(), fingerprint: [0; 16] })
         }),
-        cluster: Arc::new(NoCluster),
+        cluster: Arc::new(LoneNode(None)),
         authority: Arc::new(Authority::new(&[5; 32])),
         clock: Arc::new(|| Now { monotonic: MonotonicTime(1_000_000), wall: WallTime(1_000_000) }),
         metrics: Arc::new(Metrics::new()),

@@ -40,6 +40,7 @@ fn the_guide_has_every_route() {
 fn required_role(operation: &Value) -> String {
     let required = &operation["x-fizz-right"];
     match (required["role"].as_str().unwrap(), required["scope"].as_str().unwrap()) {
+        (_, "visitor") => "No token".to_owned(),
         ("admin", _) => "`admin`".to_owned(),
         (role, "cluster") => format!("`{role}`, for all projects"),
         (role, "engine") => format!("`{role}`, with the right `build` or trusted"),

@@ -108,8 +108,10 @@ find_prerequisites() {
         find_program mdbook 'mdbook>=0.5,<0.6' mdbook "the manual as a website"
         find_program actionlint actionlint actionlint "the workflows for GitHub Actions"
     fi
+    if is_chosen deep-delivery || is_chosen deep-console; then
+        find_program gitea gitea delivery::deep::gitea:: "repositories, webhooks and sign-ins of Gitea"
+    fi
     if is_chosen deep-delivery; then
-        find_program gitea gitea delivery::deep::gitea:: "repositories and webhooks of Gitea"
         find_program sops go-sops delivery::deep::sops:: "files encrypted with SOPS, and the search for their values"
     fi
 }

@@ -159,6 +159,7 @@ suite_deep_examples() {
 suite_deep_console() {
     check_console "console delivery" --delivery
     check_console "console application" --application
+    if [[ -n ${FIZZ_TEST_GITEA:-} ]]; then check_console "console sign-on" --sign-on; fi
 }
 
 # check_console STEP [OPTION]

@@ -48,7 +48,7 @@ pub use members::client::{
 };
 pub use metrics::Metrics;
 pub use plans::{is_deleted_with_project, plan_interruption};
-pub use render::{certificates, dns_settings, source_settings};
+pub use render::{certificates, dns_settings, single_sign_on, source_settings};
 pub use routes::{history::COPIES_PATH, sources::present_folder};
 pub use server::{
     Listeners, connection::RemoteClient, exposition::serve_metrics, refusing_server::serve_refusal,

@@ -2,6 +2,9 @@
 
 const DAY_MS: u64 = 86_400_000;
 
+/// The longest login to the console.
+pub(crate) const LOGIN_DAYS_MAX: u64 = 30;
+
 /// What is wrong with a lifetime, in words for the users of the API and of `--ttl`.
 pub(crate) fn problem(ttl_ms: u64, days_max: u64) -> Option<String> {
     if ttl_ms == 0 {

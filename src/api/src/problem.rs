@@ -115,6 +115,17 @@ pub(super) enum ApiError {
     /// The web console is not published.
     #[error("the console is not published")]
     NoConsole,
+    /// The console has no identity provider.
+    #[error("the console has no identity provider")]
+    NoIdentityProvider,
+    /// A visitor gets no login through the identity provider.
+    #[error("{detail}")]
+    SignInRefused {
+        /// Why.
+        detail: String,
+        /// What to do.
+        hint: &'static str,
+    },
     /// The API has no such path.
     #[error("the API has no route `{0}`")]
     NoRoute(String),
@@ -293,6 +304,10 @@ impl ApiError {
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
             Self::Certificate(refusal) => problem_with_hint(refusal, SEE_CERTIFICATES),
             Self::NoConsole => (S::NOT_FOUND, K::NotFound, "not found", PUBLISH_CONSOLE.into()),
+            Self::NoIdentityProvider => {
+                (S::NOT_FOUND, K::NotFound, "not found", ADD_PROVIDER.into())
+            }
+            Self::SignInRefused { hint, .. } => denied_problem(hint),
             Self::NoAcmeAccount => (S::NOT_FOUND, K::NotFound, "not found", CREATE_ACCOUNT.into()),
             Self::NoRoute(_) => (S::NOT_FOUND, K::NoRoute, "no such path", SEE_DOCUMENT.into()),
             Self::WrongMethod { .. } => {
@@ -351,6 +366,7 @@ const SEE_NODES: &str = "check the nodes with `fizz nodes`, then try again";
 const SEE_CHANNELS: &str = "check the channels with `fizz notify ls`";
 const SEE_CERTIFICATES: &str = "check the certificates with `fizz cert ls`";
 const PUBLISH_CONSOLE: &str = "publish it with `fizz console publish HOST`";
+const ADD_PROVIDER: &str = "an administrator can add one with `fizz console provider add`";
 const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";
 const SEE_CLUSTER: &str = "check this node with `fizz cluster status`";
 const ENABLE_MESH: &str = "create a cluster with `fizz init`; in an existing cluster, remove `network.driver: bridge` \
@@ -428,6 +444,7 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
         None => match kind {
             "access token" => "list access tokens with `fizz access ls`".to_owned(),
             "channel" => "list channels with `fizz notify ls`".to_owned(),
+            "mapping" => "list mappings with `fizz console mapping ls`".to_owned(),
             "neighbour" => "list neighbours with `fizz federation ls`".to_owned(),
             "floating address" => "list addresses with `fizz address ls`".to_owned(),
             "DNS zone" => "list zones with `fizz dns provider ls`".to_owned(),

@@ -25,6 +25,7 @@ const READING: &str = "\
     federation ls, git ls, git previews, git logs, git webhook, env ls, volumes, volume ls, volume inspect, volume backups, \
     secret ls, secret inspect, secret show, cluster status, cluster upgrade status, token ls, access ls, \
     access authority, nodes, node ls, node inspect, status, alert ls, notify ls, audit, doctor, \
+    console provider show, console mapping ls, \
     context ls, context show, context inspect, lab ls, lab status, recipe ls, version, completion";
 
 /// The commands that refuse the option, by the reason.
@@ -55,7 +56,8 @@ const REFUSING: [(&str, &str); 6] = [
          cert add, cert renew, cert rm, cert account, address add, address move, address rm, \
          federation invite, federation join, federation rm, secret lock, secret unlock, secret shares, \
          cluster rotate-keys, token create, token revoke, access create, access revoke, \
-         console publish, console unpublish, console login, notify add, notify test, notify rm",
+         console publish, console unpublish, console login, console provider add, console provider rm, \
+         console mapping add, console mapping rm, notify add, notify test, notify rm",
     ),
 ];
 

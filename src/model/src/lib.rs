@@ -23,6 +23,7 @@ mod proven_time;
 mod time;
 mod observed;
 mod plural;
+mod principal;
 mod random;
 mod project_rights;
 pub mod registry;
@@ -59,6 +60,7 @@ pub use local_resource::{
 pub use login_code::{InvalidLoginCode, LoginCode};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use plural::counted;
+pub use principal::{EmailAddress, Identity, Principal};
 pub use project_rights::ProjectRights;
 pub use proven_time::ProvenTime;
 pub use random::{Random, mix};

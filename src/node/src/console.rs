@@ -72,7 +72,9 @@ pub(crate) fn check_login(
         ))
     })?;
     let is_approved = current.is_some_and(|current| is_login_valid(state, current, now));
-    if is_approved || state.grants().get(name).is_some() {
+    let is_taken =
+        state.grants().get(name).is_some() || state.provider_logins().get(name).is_some();
+    if is_approved || is_taken {
         return Err(Refusal::Conflict(format!(
             "this code is already approved as `{name}`: sign out in the browser to get a new one"
         )));
@@ -91,6 +93,9 @@ pub(crate) fn delete_expired_logins(store: &mut Store, now: Now) {
     let time = store.deletion_time(now);
     let expired = store.state.logins().iter().filter(|(_, login)| login.grant.expires <= time);
     let mut changes: Vec<_> = expired.map(|(name, _)| Change::Login(name.clone(), None)).collect();
+    let through_provider = store.state.provider_logins().iter();
+    let expired = through_provider.filter(|(_, login)| login.grant.expires <= time);
+    changes.extend(expired.map(|(name, _)| Change::ProviderLogin(name.clone(), None)));
     let people = store.state.people().iter().filter(|(_, person)| person.expires <= time);
     changes.extend(people.map(|(login, _)| Change::Person(login.clone(), None)));
     for change in changes {

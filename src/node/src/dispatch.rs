@@ -30,6 +30,7 @@ use super::{
         locking::lock_secrets,
         requests::{generate_secret, put_secret, rotate_secret},
     },
+    single_sign_on::set_identity_provider,
     sources::{change_source, is_ending},
     store::Store,
     upgrade::requests::upgrade,
@@ -97,6 +98,7 @@ impl Node {
             Request::RevokeGrant(name) => {
                 write_record(store, RecordRequest::grant(name, None), now)
             }
+            Request::SetIdentityProvider(provider) => set_identity_provider(store, provider, now),
             Request::Certificate(request) => change_certificate(store, *request, now),
             Request::Channel(request) => change_channel(store, *request, now),
             Request::Federation(request) => change_federation(store, agent, *request, now),

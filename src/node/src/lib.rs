@@ -10,6 +10,7 @@ mod certificates;
 mod cluster;
 mod cluster_images;
 mod console;
+mod single_sign_on;
 mod data;
 mod deployments;
 mod dispatch;

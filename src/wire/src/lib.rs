@@ -46,6 +46,7 @@ mod secret_value;
 mod secrets;
 mod services;
 mod previews;
+mod single_sign_on;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -148,6 +149,10 @@ pub use secrets::{
 pub use services::{
     Cron, FailedChange, RolloutStage, Service, ServiceAction, ServiceIntent, ServiceMode,
     ServiceNode, ServiceVerb,
+};
+pub use single_sign_on::{
+    FinishSignIn, IdentityProvider, Mapping, SavedSingleSignOn, SetIdentityProvider, SetMapping,
+    SignInAttempt, SignInOptions, StartedSignIn,
 };
 pub use sources::{
     Commit, ParseVariables, ParsedVariables, PastedFile, PlanSource, SavedRepositoryKeys,

@@ -326,6 +326,9 @@ pub struct SavedSources {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, BTreeMap<String, String>>)]
     pub preview_variables: BTreeMap<String, BTreeMap<String, SecretValue>>,
+    /// The console's identity provider and its mappings. Since version 10.
+    #[serde(skip_serializing_if = "super::SavedSingleSignOn::is_empty")]
+    pub single_sign_on: super::SavedSingleSignOn,
 }
 
 impl SavedSources {

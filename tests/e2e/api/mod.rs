@@ -33,7 +33,7 @@ use fizz_cluster::{
 use fizz_model::{ContainerState, MonotonicTime, NodeState, RuntimeId, ServiceKey, Slot, WallTime};
 use fizz_node::{NodeView, Now, Refusal, Request, Response, RuntimeStatus};
 use fizz_runtime::{CreateContainer, Docker, Runtime, RuntimeState};
-use no_cluster::{NoCluster, pull_times};
+use no_cluster::{LoneNode, NoCluster, pull_times};
 use tokio::{
     net::UnixListener,
     sync::{mpsc, watch},
@@ -94,7 +94,7 @@ impl TestApi {
             runtime,
             taken_ports_and_names: Arc::new(|_| Box::pin(async { Ok(BTreeSet::new()) })),
             seal: Arc::new(|_, _| Ok(SealedSecret { ciphertext: vec![], fingerprint: [0; 16] })),
-            cluster: Arc::new(NoCluster),
+            cluster: Arc::new(LoneNode(None)),
             authority: Arc::new(Authority::new(&[5; 32])),
             clock: Arc::new(|| Now { monotonic: MonotonicTime(1), wall: WallTime(1) }),
             metrics: Arc::new(Metrics::new()),

@@ -1,4 +1,5 @@
 //! Authenticates and authorizes the requests of remote clients by their access tokens, before anything else is done.
+//! Only the routes with which a browser signs in need no token.
 //!
 //! This happens on the node where a request enters the cluster. When that node forwards the request to other members, a
 //! header lists the projects that the client may see.
@@ -35,6 +36,9 @@ use crate::{
 
 const NO_TOKEN: &str = "the request has no access token";
 
+/// Enough for an authorization code, which has about 2 KiB at Microsoft Entra.
+const VISITOR_BODY_BYTES_MAX: usize = 16 << 10;
+
 /// The verified credential of a remote client's request.
 #[derive(Clone)]
 pub(crate) struct Authenticated {
@@ -54,6 +58,12 @@ impl Authenticated {
 /// The middleware that passes on only authorized requests. Requests over the Unix socket have all rights.
 pub(crate) async fn guard(State(app): State<App>, mut request: Request, next: Next) -> Response {
     match request.extensions().get::<Peer>() {
+        Some(Peer::Client(_)) if is_for_visitors(&app, &request) => {
+            match admit_visitor(&app, request).await {
+                Ok(request) => next.run(request).await,
+                Err(failure) => failure.into_response(),
+            }
+        }
         Some(Peer::Client(_)) => match authorize_request(&app, request).await {
             Ok((request, token)) => {
                 let mut response = next.run(request).await;
@@ -74,13 +84,32 @@ pub(crate) async fn guard(State(app): State<App>, mut request: Request, next: Ne
     }
 }
 
-/// Returns the request and its token's name, if the token's grant covers the request.
-async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Request, GrantName)> {
-    let view = app.backend.view();
+fn is_for_visitors(app: &App, request: &Request) -> bool {
+    let route = request.extensions().get::<MatchedPath>();
+    let right = route.and_then(|route| app.rights.get(route.as_str(), request.method()));
+    right.is_some_and(|right| right.scope == RouteScope::Visitor)
+}
+
+/// Returns a request without a credential, if its body is small.
+async fn admit_visitor(app: &App, request: Request) -> ApiResult<Request> {
+    require_current_state(&app.backend.view())?;
+    let (parts, body) = request.into_parts();
+    let bytes = extract::read_body(body, app, VISITOR_BODY_BYTES_MAX).await?;
+    Ok(Request::from_parts(parts, Body::from(bytes)))
+}
+
+fn require_current_state(view: &NodeView) -> ApiResult<()> {
     if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
         let why = "it does not know yet which access tokens were revoked while it was offline";
         return Err(ApiError::NotReady(vec![why.to_owned()]));
     }
+    Ok(())
+}
+
+/// Returns the request and its token's name, if the token's grant covers the request.
+async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Request, GrantName)> {
+    let view = app.backend.view();
+    require_current_state(&view)?;
     let loader = request.extensions().get::<Authenticated>().cloned();
     let has_token = loader.is_none();
     let caller = loader.map_or_else(|| authenticate(app, &view, request.headers()), Ok)?;
@@ -163,7 +192,7 @@ async fn check_right(
     authorize_target(Target::Common)?;
     let (mut parts, body) = request.into_parts();
     let body = match right.scope {
-        RouteScope::Common => body,
+        RouteScope::Common | RouteScope::Visitor => body,
         RouteScope::Engine => {
             require_engine(view, Trust::from_grant(grant), &mut parts).await?;
             body

@@ -43,6 +43,8 @@ pub(crate) enum RouteScope {
     Engine,
     /// All projects, or the cluster that they run on: the token must cover all projects.
     Cluster,
+    /// What a visitor of the console needs to sign in. The request has no credential, and the role does not apply.
+    Visitor,
 }
 
 /// The right for routes that any token for the project may use.
@@ -75,6 +77,7 @@ impl RouteScope {
             Self::Common => "common",
             Self::Engine => "engine",
             Self::Cluster => "cluster",
+            Self::Visitor => "visitor",
         }
     }
 }

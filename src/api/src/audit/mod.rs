@@ -40,6 +40,10 @@ pub(super) enum AuditRule {
     RequestsWithNames,
 }
 
+/// Why a visitor was refused, as an extension of the response. Nothing else in the entry tells who that was.
+#[derive(Clone)]
+pub(crate) struct RefusalReason(pub(crate) String);
+
 /// The rules of all routes.
 pub(super) type AuditRules = RouteMap<AuditRule>;
 
@@ -113,6 +117,9 @@ pub(super) async fn audit(
     }
     let response = next.run(Request::from_parts(parts, body)).await;
     pending.entry.status = Some(response.status().as_u16());
+    if let Some(RefusalReason(reason)) = response.extensions().get() {
+        pending.entry.details.insert("reason".to_owned(), details::shortened(reason));
+    }
     response
 }
 

@@ -17,6 +17,7 @@ mod services;
 mod upgrade;
 mod volumes;
 pub mod dns_settings;
+pub mod single_sign_on;
 pub mod source_settings;
 pub(crate) mod names;
 pub(crate) mod rollouts;

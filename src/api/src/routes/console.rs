@@ -5,7 +5,9 @@ use std::sync::Arc;
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use fizz_cluster::{
     access::{Target, authorize},
-    state::{Change, ConsoleRecord, GrantRecord, LoginRecord, PEOPLE, PersonRecord},
+    state::{
+        Change, ConsoleRecord, GrantRecord, LoginRecord, PEOPLE, PersonRecord, ProviderLoginRecord,
+    },
     topology::deployed_routes,
 };
 use fizz_model::{
@@ -23,15 +25,14 @@ use crate::{
     },
     app::App,
     audit::local_caller,
-    extract, lifetime,
+    extract,
+    lifetime::{self, LOGIN_DAYS_MAX},
     problem::{ApiError, ApiResult},
     server::connection::Peer,
     table::Route,
 };
 
 const PATH: &str = "/v1/console";
-
-const LOGIN_DAYS_MAX: u64 = 30;
 
 /// The rows of these routes in the table.
 pub(super) fn routes() -> Vec<Route> {
@@ -94,7 +95,7 @@ async fn publish(
     let role_max = console.role_max();
     write(&app, RecordRequest::console(Some(console))).await?;
     // These are no longer listed, so they must not return when the limit is raised again.
-    delete_logins(&app, |login| login.grant.role > role_max).await?;
+    delete_logins(&app, |grant| grant.role > role_max).await?;
     show(State(app)).await
 }
 
@@ -104,11 +105,15 @@ async fn unpublish(State(app): State<App>) -> ApiResult<StatusCode> {
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn delete_logins(app: &App, is_selected: impl Fn(&LoginRecord) -> bool) -> ApiResult<()> {
+async fn delete_logins(app: &App, is_selected: impl Fn(&GrantRecord) -> bool) -> ApiResult<()> {
     let view = app.backend.view();
-    let selected = view.state.logins().iter().filter(|(_, login)| is_selected(login));
-    for name in selected.map(|(name, _)| name).collect::<Vec<_>>() {
-        write(app, RecordRequest::login(name.clone(), None)).await?;
+    let selected = view.state.logins().iter().filter(|(_, login)| is_selected(&login.grant));
+    let mut requests: Vec<_> =
+        selected.map(|(name, _)| RecordRequest::login(name.clone(), None)).collect();
+    let selected = view.state.provider_logins().iter().filter(|(_, it)| is_selected(&it.grant));
+    requests.extend(selected.map(|(name, _)| RecordRequest::provider_login(name.clone(), None)));
+    for request in requests {
+        write(app, request).await?;
     }
     Ok(())
 }
@@ -191,10 +196,15 @@ async fn log_out(
     caller: Option<Extension<Authenticated>>,
 ) -> ApiResult<StatusCode> {
     let view = app.backend.view();
-    if let Some(Extension(Authenticated { name, is_login: true, .. })) = caller
-        && let Some(login) = view.state.logins().get(&name)
-    {
-        // The record counts towards its approver's limit until it is deleted, so that no token can write without end.
+    let Some(Extension(Authenticated { name, is_login: true, .. })) = caller else {
+        return Ok(StatusCode::NO_CONTENT);
+    };
+    // The record counts towards the limit of its person or approver until it is deleted, so that nobody can write without end.
+    if let Some(login) = view.state.provider_logins().get(&name) {
+        let mut ended = ProviderLoginRecord::clone(login);
+        ended.grant.expires = WallTime(0);
+        write(&app, RecordRequest::provider_login(name, Some(ended))).await?;
+    } else if let Some(login) = view.state.logins().get(&name) {
         let mut ended = LoginRecord::clone(login);
         ended.grant.expires = WallTime(0);
         write(&app, RecordRequest::login(name, Some(ended))).await?;

@@ -66,6 +66,8 @@ pub(super) async fn own(
 }
 
 pub(super) fn grant(view: &NodeView, name: &GrantName, record: &GrantRecord) -> wire::Grant {
+    // An access token can have the name of a login that has ended.
+    let is_login = view.state.grants().get(name).is_none_or(|token| token.token != record.token);
     wire::Grant {
         name: name.to_string(),
         role: record.role.into(),
@@ -74,13 +76,7 @@ pub(super) fn grant(view: &NodeView, name: &GrantName, record: &GrantRecord) -> 
         created_ms: record.created.0,
         by: record.created_by.to_string(),
         by_name: view.name_of(record.created_by),
-        person: view
-            .state
-            .logins()
-            .get(name)
-            .filter(|login| login.grant.token == record.token)
-            .and(person_of(&view.state, name))
-            .map(str::to_owned),
+        person: person_of(&view.state, name).filter(|_| is_login).map(str::to_owned),
         expires_ms: record.expires.0,
         allow: ProjectRight::list(record.projects.rights()),
     }
@@ -183,6 +179,9 @@ pub(super) async fn revoke(
     let name = name.parse().map_err(|why| ApiError::Query(format!("{why}")))?;
     let view = app.backend.view();
     let request = match login_grant(&view.state, &name, (app.backend.clock)().wall) {
+        Some(_) if view.state.provider_logins().get(&name).is_some() => {
+            RecordRequest::provider_login(name, None)
+        }
         Some(_) => RecordRequest::login(name, None),
         None => RecordRequest::grant(name, None),
     };

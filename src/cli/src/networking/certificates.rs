@@ -194,7 +194,7 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
     invocation.output.line(&certificates_table(&[added], now()))
 }
 
-fn read_pem(path: &Path) -> Result<Zeroizing<String>, CliError> {
+pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<String>, CliError> {
     let mut bytes = Zeroizing::new(vec![]);
     let read =
         File::open(path).and_then(|file| file.take(PEM_BYTES_MAX + 1).read_to_end(&mut bytes));

@@ -46,6 +46,11 @@ impl Client {
         self.get(&Route::new(&["access"])).await
     }
 
+    /// Where the web console is published.
+    pub async fn console(&self) -> Result<wire::Console, Error> {
+        self.get(&Route::new(&["console"])).await
+    }
+
     /// The access tokens and what they allow, without their secrets.
     pub async fn grants(&self) -> Result<Vec<wire::Grant>, Error> {
         self.get(&Route::new(&["grants"])).await

@@ -19,6 +19,7 @@ mod maintenance;
 mod networking;
 mod nodes;
 mod secrets;
+mod single_sign_on;
 mod sources;
 mod version;
 mod volumes;

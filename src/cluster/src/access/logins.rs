@@ -3,7 +3,7 @@
 
 use fizz_model::{AccessRole, GrantName, LoginCode, TokenId, WallTime};
 
-use crate::state::{ClusterState, GrantRecord, LoginRecord};
+use crate::state::{ClusterState, GrantRecord, LoginRecord, ProviderLoginRecord};
 
 /// Why the console refuses a credential.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,13 +45,35 @@ pub fn is_login_valid(state: &ClusterState, login: &LoginRecord, now: WallTime) 
         && check_console(state, &login.grant).is_ok()
 }
 
+/// Whether a login through the identity provider gives access. It ends when the provider or one of its mappings is changed
+/// or removed, and while the console does not accept its role.
+#[must_use]
+pub fn is_provider_login_valid(
+    state: &ClusterState,
+    login: &ProviderLoginRecord,
+    now: WallTime,
+) -> bool {
+    let has_provider = state.identity_provider().is_some_and(|it| it.edition == login.provider);
+    let has_mappings = login.mappings.iter().all(|(whom, edition)| {
+        state.mappings().get(whom).is_some_and(|mapping| mapping.edition == *edition)
+    });
+    now < login.grant.expires
+        && has_provider
+        && has_mappings
+        && check_console(state, &login.grant).is_ok()
+}
+
 /// The valid logins, as grants.
 pub fn valid_logins(
     state: &ClusterState,
     now: WallTime,
 ) -> impl Iterator<Item = (&GrantName, &GrantRecord)> {
     let valid = state.logins().iter().filter(move |(_, login)| is_login_valid(state, login, now));
-    valid.map(|(name, login)| (name, &login.grant))
+    let through_provider = state.provider_logins().iter();
+    let through_provider = through_provider
+        .filter(move |(_, login)| is_provider_login_valid(state, login, now))
+        .map(|(name, login)| (name, &login.grant));
+    valid.map(|(name, login)| (name, &login.grant)).chain(through_provider)
 }
 
 /// The grant of a valid login.
@@ -61,13 +83,20 @@ pub fn login_grant<'a>(
     name: &GrantName,
     now: WallTime,
 ) -> Option<&'a GrantRecord> {
+    if let Some(login) = state.provider_logins().get(name) {
+        return is_provider_login_valid(state, login, now).then_some(&login.grant);
+    }
     let login = state.logins().get(name)?;
     is_login_valid(state, login, now).then_some(&login.grant)
 }
 
-/// Whose login it is: the name of the access token or of the user that has approved it.
+/// Whose login it is: the address from the identity provider, or the name of the access token or of the user that has
+/// approved it.
 #[must_use]
 pub fn person_of<'a>(state: &'a ClusterState, login: &GrantName) -> Option<&'a str> {
+    if let Some(login) = state.provider_logins().get(login) {
+        return Some(login.person.as_str());
+    }
     let Some(approver) = state.logins().get(login)?.approver else {
         return state.people().get(login).map(|person| person.name.as_str());
     };

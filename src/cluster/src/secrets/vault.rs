@@ -283,6 +283,7 @@ impl Vault {
                     SourceSecret::PreviewVariable(project, name) => {
                         (3, project.as_str(), name.as_str())
                     }
+                    SourceSecret::IdentityProvider => (4, "", ""),
                 };
                 Plaintext::Source { cluster, kind, owner, name, value }
             }

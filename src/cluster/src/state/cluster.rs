@@ -415,6 +415,13 @@ impl ClusterState {
         self.consoles().get(&())
     }
 
+    /// The identity provider of the published console, if it has one.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn identity_provider(&self) -> Option<&Arc<super::IdentityProviderRecord>> {
+        self.identity_providers().get(&())
+    }
+
     /// The services of a project.
     pub fn services_of<'a>(
         &'a self,

@@ -82,6 +82,10 @@ pub(super) enum RecordKeyEncoding {
     Branches(String),
     Person(String),
     PreviewVariable(String, String),
+    IdentityProvider,
+    ClientSecret,
+    Mapping(String),
+    ProviderLogin(String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -169,6 +173,9 @@ impl From<&RecordKey> for RecordKeyEncoding {
             }
             RecordKey::Branches(project) => Self::Branches(project.to_string()),
             RecordKey::Person(login) => Self::Person(login.to_string()),
+            RecordKey::IdentityProvider => Self::IdentityProvider,
+            RecordKey::Mapping(whom) => Self::Mapping(whom.to_string()),
+            RecordKey::ProviderLogin(name) => Self::ProviderLogin(name.to_string()),
             RecordKey::Watch(key) => {
                 Self::Watch(key.project.to_string(), key.version, key.content.0)
             }
@@ -199,6 +206,7 @@ impl From<&SecretPath> for RecordKeyEncoding {
             SecretPath::Source(SourceSecret::Repository(url)) => {
                 Self::RepositorySecret(url.to_string())
             }
+            SecretPath::Source(SourceSecret::IdentityProvider) => Self::ClientSecret,
             SecretPath::Source(SourceSecret::File(project)) => {
                 Self::PastedFile(project.to_string())
             }
@@ -214,6 +222,7 @@ impl From<&SecretPath> for RecordKeyEncoding {
 
 impl RecordKeyEncoding {
     pub(super) fn into_record_key(self) -> Result<RecordKey, CodecError> {
+        use RecordKey::Secret;
         Ok(match self {
             Self::Node(id) => RecordKey::Node(NodeId(id)),
             Self::Service(project, service) => RecordKey::Service(service_key(&project, &service)?),
@@ -221,14 +230,10 @@ impl RecordKeyEncoding {
             Self::Revision(project, version, content) => {
                 RecordKey::Revision(revision_key(&project, version, content)?)
             }
-            Self::ProjectSecret(project, key) => {
-                RecordKey::Secret(SecretPath::Project(project.parse()?, key))
-            }
-            Self::RegistrySecret(registry) => RecordKey::Secret(SecretPath::Registry(registry)),
-            Self::Token(id) => RecordKey::Secret(SecretPath::JoinToken(TokenId(id))),
-            Self::ClusterKey(epoch, node) => {
-                RecordKey::Secret(SecretPath::ClusterKey(epoch, NodeId(node)))
-            }
+            Self::ProjectSecret(project, key) => Secret(SecretPath::Project(project.parse()?, key)),
+            Self::RegistrySecret(registry) => Secret(SecretPath::Registry(registry)),
+            Self::Token(id) => Secret(SecretPath::JoinToken(TokenId(id))),
+            Self::ClusterKey(epoch, node) => Secret(SecretPath::ClusterKey(epoch, NodeId(node))),
             Self::Container(id) => RecordKey::Container(ContainerId(id)),
             Self::IpAllocation(address, id) => {
                 RecordKey::IpAllocation(IpAllocation { address, container: ContainerId(id) })
@@ -236,23 +241,21 @@ impl RecordKeyEncoding {
             Self::Upgrade => RecordKey::Upgrade,
             Self::ExternalSecret(scope, name) => {
                 let (scope, name) = decode_external_secret(scope, &name)?;
-                RecordKey::Secret(SecretPath::External(scope, name))
+                Secret(SecretPath::External(scope, name))
             }
             Self::PastSecretVersion(secret, version) => {
                 let secret = decode_mounted_secret(secret)?;
-                RecordKey::Secret(SecretPath::PastVersion(secret, SecretVersion(version)))
+                Secret(SecretPath::PastVersion(secret, SecretVersion(version)))
             }
             Self::Grant(name) => RecordKey::Grant(name.parse()?),
-            Self::Lock(lock) => RecordKey::Secret(SecretPath::Lock(SecretsLockId(lock))),
+            Self::Lock(lock) => Secret(SecretPath::Lock(SecretsLockId(lock))),
             Self::Certificate(key) => RecordKey::Certificate(key.into_key()?),
-            Self::CertificateSecret(key) => {
-                RecordKey::Secret(SecretPath::Certificate(key.into_key()?))
-            }
-            Self::AcmeAccount => RecordKey::Secret(SecretPath::AcmeAccount),
+            Self::CertificateSecret(key) => Secret(SecretPath::Certificate(key.into_key()?)),
+            Self::AcmeAccount => Secret(SecretPath::AcmeAccount),
             Self::Volume(name) => RecordKey::Volume(name),
             Self::Data(name, node) => RecordKey::Data(data_key(name, node)),
             Self::Channel(name) => RecordKey::Channel(name.parse()?),
-            Self::ChannelSecret(name) => RecordKey::Secret(SecretPath::Channel(name.parse()?)),
+            Self::ChannelSecret(name) => Secret(SecretPath::Channel(name.parse()?)),
             Self::Delivery(channel, alert) => {
                 RecordKey::Delivery(DeliveryKey { channel: channel.parse()?, alert })
             }
@@ -282,7 +285,7 @@ impl RecordKeyEncoding {
             Self::Floating(address) => RecordKey::Floating(address),
             Self::Claim(address, id) => RecordKey::Claim(ClaimKey { address, node: NodeId(id) }),
             Self::DnsProvider(zone) => RecordKey::DnsProvider(zone.parse()?),
-            Self::DnsCredentials(zone) => RecordKey::Secret(SecretPath::DnsProvider(zone.parse()?)),
+            Self::DnsCredentials(zone) => Secret(SecretPath::DnsProvider(zone.parse()?)),
             Self::DnsStatus(zone) => RecordKey::DnsStatus(zone.parse()?),
             Self::Reboot => RecordKey::Reboot,
             Self::NodeReboot(node) => RecordKey::NodeReboot(NodeId(node)),
@@ -307,6 +310,10 @@ impl RecordKeyEncoding {
             }
             Self::Branches(project) => RecordKey::Branches(project.parse()?),
             Self::Person(login) => RecordKey::Person(login.parse()?),
+            Self::IdentityProvider => RecordKey::IdentityProvider,
+            Self::ClientSecret => source_secret(SourceSecret::IdentityProvider),
+            Self::Mapping(whom) => RecordKey::Mapping(whom.parse()?),
+            Self::ProviderLogin(name) => RecordKey::ProviderLogin(name.parse()?),
             Self::Watch(project, version, content) => {
                 RecordKey::Watch(revision_key(&project, version, content)?)
             }

@@ -17,7 +17,7 @@ import { Audit } from "./views/audit";
 import { Containers } from "./views/containers";
 import { Copies } from "./views/copies";
 import { DataView } from "./views/data";
-import { Login, linkCode } from "./views/login";
+import { Login, bringsLogin } from "./views/login";
 import { Logs } from "./views/logs";
 import { NewProject } from "./views/new-project";
 import { Nodes } from "./views/nodes";
@@ -152,5 +152,5 @@ function Console(): JSX.Element {
 }
 
 export function App(): JSX.Element {
-  return credential.value === null || linkCode() ? <Login /> : <Console key={credential.value} />;
+  return credential.value === null || bringsLogin() ? <Login /> : <Console key={credential.value} />;
 }

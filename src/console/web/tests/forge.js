@@ -36,9 +36,9 @@ async function serve(incoming, response) {
 }
 
 /** Sends an HTTPS request to a host of the lab, and returns the status and the body of the response. */
-export async function fetchFromLab(url, { body, ...options } = {}) {
+export async function fetchFromLab(url, { body, node = machines[1], ...options } = {}) {
   const { host, pathname, search } = new URL(url);
-  const target = { host: machines[1].address, servername: host, path: pathname + search, agent: false };
+  const target = { host: node.address, servername: host, path: pathname + search, agent: false };
   const headers = { host, ...options.headers };
   const sent = request({ ...target, ...options, headers, ca: readFileSync(join(folder, "ca.pem")) }).end(body);
   const [response] = await once(sent, "response");

@@ -91,7 +91,9 @@ pub(crate) fn collect(
                 dns_providers.extend(super::dns_providers::collect(state, zone, credentials));
             }
             SecretPath::Source(secret) => {
-                let value = SecretValue(open_secret("a source or a variable".to_owned())?);
+                let value = SecretValue(open_secret(
+                    "a source, a variable or the identity provider".to_owned(),
+                )?);
                 super::sources::add_secret(&mut sources, state, secret, value);
             }
             // A new cluster creates its own keys and join tokens, and starts without `fizz secret lock`.

@@ -6,6 +6,7 @@ mod addresses;
 mod collect;
 mod data;
 mod dns_providers;
+mod single_sign_on;
 mod sources;
 mod input;
 mod restore;

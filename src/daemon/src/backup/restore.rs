@@ -69,6 +69,11 @@ pub(crate) fn restore(
         cluster_changes.extend(super::dns_providers::restore(zone, saved, vault, restorer)?);
     }
     cluster_changes.extend(super::sources::restore(&backup.sources, vault)?);
+    cluster_changes.extend(super::single_sign_on::restore(
+        &backup.sources.single_sign_on,
+        vault,
+        restorer,
+    )?);
     let mut batches = vec![cluster_changes];
     for (name, saved) in &backup.projects {
         let name: ProjectName = parse("projects", name)?;

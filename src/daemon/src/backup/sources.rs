@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use fizz_api::source_settings::{parse_source, settings_of};
+use fizz_api::{
+    single_sign_on::provider_settings,
+    source_settings::{parse_source, settings_of},
+};
 use fizz_cluster::{
     secrets::Vault,
     state::{Change, ClusterState, RepositoryRecord, SecretPath, SourceSecret},
@@ -30,6 +33,7 @@ pub(super) fn collect(state: &ClusterState) -> SavedSources {
         projects: projects.collect(),
         without_prereleases,
         token_rights,
+        single_sign_on: super::single_sign_on::collect(state),
         ..SavedSources::default()
     }
 }
@@ -49,6 +53,10 @@ pub(super) fn add_secret(
                 url.to_string(),
                 SavedRepositoryKeys { deploy_key, host_keys, age_recipient, credentials: value },
             );
+        }
+        SourceSecret::IdentityProvider => {
+            let provider = state.identity_provider();
+            saved.single_sign_on.provider = provider.map(|it| provider_settings(it, value));
         }
         SourceSecret::File(project) => drop(saved.files.insert(project.to_string(), value)),
         SourceSecret::Variable(project, name) => {

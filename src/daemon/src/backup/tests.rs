@@ -159,6 +159,13 @@ fn cluster(vault: &Vault) -> ClusterState {
     ];
     changes.extend((1..=3).map(revision));
     changes.extend(super::sources::restore(&sources(false), vault).unwrap());
+    let restorer = RestoringNode {
+        id: NodeId(1),
+        name: "kitchen".parse().unwrap(),
+        writer: WriterId(1),
+        now: NOW,
+    };
+    changes.extend(super::single_sign_on::restore(&single_sign_on(), vault, &restorer).unwrap());
     let mut state = ClusterState::new(WriterId(1));
     drop(state.write_changes(changes, NOW));
     state
@@ -229,6 +236,27 @@ fn a_restored_cluster_has_the_sources_paused() {
     backup.sources = sources(false);
     let restored = restore_state(&backup, &vault, 50, "kitchen");
     assert_eq!(create_backup(&restored, &vault).sources, sources(true));
+}
+
+fn single_sign_on() -> fizz_wire::SavedSingleSignOn {
+    serde_json::from_value(serde_json::json!({
+        "provider": {
+            "issuer": "https://id.test/", "client_id": "fizz", "client_secret": "open sesame", "name": "Staff",
+            "scopes": ["email"], "groups_claim": "roles", "roots": "pem", "ttl_ms": 1000,
+        },
+        "mappings": {
+            "ada@shop.test": {"role": "read", "projects": ["*"]},
+            "group:/shop": {"role": "deploy", "projects": ["shop"], "allow": ["build"]},
+        },
+    }))
+    .unwrap()
+}
+
+#[test]
+fn a_restored_cluster_has_the_identity_provider_and_its_mappings() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let restored = restore_state(&create_backup(&cluster(&vault), &vault), &vault, 50, "kitchen");
+    assert_eq!(create_backup(&restored, &vault).sources.single_sign_on, single_sign_on());
 }
 
 fn channel() -> fizz_cluster::state::ChannelRecord {

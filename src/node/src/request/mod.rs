@@ -15,7 +15,10 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use fizz_cluster::{
     gossip::{Epoch, Key},
-    state::{Admission, Availability, Change, GrantRecord, SealedSecret, SecretPath, WriterId},
+    state::{
+        Admission, Availability, Change, GrantRecord, IdentityProviderRecord, SealedSecret,
+        SecretPath, WriterId,
+    },
 };
 use fizz_model::{
     ContainerId, GrantName, NodeId, NodeName, ProjectName, SecretsLockId, ServiceKey, ServiceName,
@@ -169,6 +172,9 @@ requests! {
     CreateGrant(name: GrantName, grant: Box<GrantRecord>) => USER_CHANGE,
     /// Revoke an access token. Short for [`RecordRequest::grant`].
     RevokeGrant(name: GrantName) => REVOCATION,
+    /// Set the console's identity provider with its client secret, or remove both.
+    SetIdentityProvider(provider: Option<Box<(IdentityProviderRecord, SealedSecret)>>) =>
+        if provider.is_some() { USER_CHANGE } else { REVOCATION },
     /// Change the HTTP proxy's certificates, or report the progress of an ACME order.
     Certificate(request: Box<CertificateRequest>) => Rules { is_user_change: request.is_user_change(), ..WRITE },
     /// Add or remove a notification channel, or report an attempt to send to it.

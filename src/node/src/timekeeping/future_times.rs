@@ -161,7 +161,10 @@ fn credentials(store: &Store, present: Present) -> Vec<Change> {
     let people = repaired(state.people().iter(), Change::Person, |person| {
         person.expires = person.expires.min(present.now.wall + LOGIN_MAX);
     });
-    [grants, logins, people, certificates].concat()
+    let provider_logins = repaired(state.provider_logins().iter(), Change::ProviderLogin, |it| {
+        present.repair_grant(&mut it.grant);
+    });
+    [grants, logins, provider_logins, people, certificates].concat()
 }
 
 fn notifications(store: &Store, present: Present) -> Vec<Change> {

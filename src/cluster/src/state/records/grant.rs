@@ -45,11 +45,7 @@ impl From<&GrantRecord> for GrantEncoding {
         Self {
             token: grant.token.0,
             verifier: grant.verifier,
-            role: match grant.role {
-                AccessRole::Read => 0,
-                AccessRole::Deploy => 1,
-                AccessRole::Admin => 2,
-            },
+            role: encode_role(grant.role),
             projects: List(grant.projects.patterns().map(ToString::to_string).collect()),
             created: grant.created.0,
             created_by: grant.created_by.0,
@@ -61,12 +57,7 @@ impl From<&GrantRecord> for GrantEncoding {
 
 impl GrantEncoding {
     pub(in crate::state) fn into_record(self) -> Result<GrantRecord, CodecError> {
-        let role = match self.role {
-            0 => AccessRole::Read,
-            1 => AccessRole::Deploy,
-            2 => AccessRole::Admin,
-            other => return Err(CodecError::Damaged(format!("access role {other}"))),
-        };
+        let role = decode_role(self.role)?;
         let patterns = self.projects.0.iter().map(|pattern| pattern.parse());
         Ok(GrantRecord {
             token: TokenId(self.token),
@@ -80,5 +71,22 @@ impl GrantEncoding {
             created_by: NodeId(self.created_by),
             expires: WallTime(self.expires),
         })
+    }
+}
+
+pub(super) fn encode_role(role: AccessRole) -> u8 {
+    match role {
+        AccessRole::Read => 0,
+        AccessRole::Deploy => 1,
+        AccessRole::Admin => 2,
+    }
+}
+
+pub(super) fn decode_role(number: u8) -> Result<AccessRole, CodecError> {
+    match number {
+        0 => Ok(AccessRole::Read),
+        1 => Ok(AccessRole::Deploy),
+        2 => Ok(AccessRole::Admin),
+        other => Err(CodecError::Damaged(format!("access role {other}"))),
     }
 }

@@ -28,6 +28,7 @@ mod reboot;
 mod replica_requests;
 mod secret;
 mod service;
+mod single_sign_on;
 mod source;
 mod standby;
 mod stored_texts;
@@ -79,6 +80,9 @@ pub use reboot::{NodeRebootRecord, REBOOTS, RebootRecord, RebootStage};
 pub use replica_requests::{ContainerRun, Forced, ReplicaRequests};
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
 pub use service::{DesiredState, Rollout, ServiceRecord, Stage, Template};
+pub use single_sign_on::{
+    Edition, IdentityProviderRecord, MappingRecord, ProviderLoginRecord, SINGLE_SIGN_ON,
+};
 pub use source::{
     FILE_SETS, FailedRolloutRecord, Failures, PASTED_FILES, PollRecord, RELEASE_TAGS,
     RepositoryRecord, SOURCES, SourceRecord, SourceSecret, SourceStage, SourceStatusRecord,
@@ -115,6 +119,7 @@ pub(super) use {
     replica_requests::ReplicaRequestsEncoding,
     secret::SecretEncoding,
     service::ServiceEncoding,
+    single_sign_on::{IdentityProviderEncoding, MappingEncoding, ProviderLoginEncoding},
     source::{
         FailedRolloutEncoding, PollEncoding, RepositoryEncoding, SourceEncoding,
         SourceStatusEncoding, parse_git_url,
@@ -175,6 +180,24 @@ macro_rules! newer_kinds {
             Person(login: fizz_model::GrantName) => PersonRecord {
                 collection: pub people as LwwMap, encoding: PersonEncoding,
                 tag: 42, since: EncodingVersion(16), in_backups: false,
+                changed: None,
+            }
+            /// Sets the identity provider of the published console, or removes it.
+            IdentityProvider => IdentityProviderRecord {
+                collection: pub(super) identity_providers as LwwMap, encoding: IdentityProviderEncoding,
+                tag: 43, since: EncodingVersion(16), in_backups: true,
+                changed: None,
+            }
+            /// Sets what a person or a group of the identity provider may do, or removes that mapping.
+            Mapping(whom: fizz_model::Principal) => MappingRecord {
+                collection: pub mappings as LwwMap, encoding: MappingEncoding,
+                tag: 44, since: EncodingVersion(16), in_backups: true,
+                changed: None,
+            }
+            /// Records a login through the identity provider, or ends it.
+            ProviderLogin(name: fizz_model::GrantName) => ProviderLoginRecord {
+                collection: pub provider_logins as LwwMap, encoding: ProviderLoginEncoding,
+                tag: 45, since: EncodingVersion(16), in_backups: false,
                 changed: None,
             }
             // Add a new row here.

@@ -129,7 +129,9 @@ impl SecretPath {
             Self::Certificate(_) | Self::AcmeAccount => EncodingVersion(5),
             Self::Channel(_) => EncodingVersion(8),
             Self::DnsProvider(_) => EncodingVersion(13),
-            Self::Source(SourceSecret::PreviewVariable(..)) => EncodingVersion(16),
+            Self::Source(SourceSecret::PreviewVariable(..) | SourceSecret::IdentityProvider) => {
+                EncodingVersion(16)
+            }
             Self::Source(_) => EncodingVersion(14),
         }
     }

@@ -112,7 +112,8 @@ pub struct RepositoryRecord {
     pub age_recipient: String,
 }
 
-/// A secret that belongs to sources.
+/// A secret that belongs to sources. [`SecretPath`](super::SecretPath) is released and can get no variant, so newer kinds
+/// of secrets are here, too.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceSecret {
     /// The token and the private keys of a repository, and the secret of its webhook.
@@ -123,6 +124,8 @@ pub enum SourceSecret {
     Variable(ProjectName, String),
     /// A variable that all previews of a project get, and the project itself does not.
     PreviewVariable(ProjectName, String),
+    /// The client secret of the console's identity provider.
+    IdentityProvider,
 }
 
 /// What the last poll of a repository has found.

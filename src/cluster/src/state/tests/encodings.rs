@@ -248,6 +248,7 @@ fn sample_writes() -> Vec<Write> {
     .chain(super::source_samples::releases())
     .chain([super::source_samples::with_rights(), super::source_samples::watch()])
     .chain(super::source_samples::previews())
+    .chain(super::single_sign_on_samples::changes())
     .map(write)
     .collect()
 }
@@ -566,6 +567,10 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "1003360170820203e807010109040101016201630601",
         "10053801700156820203e8070101090400",
         "100337016c820203e8070101090401016e07",
+        "100139820203e807010109040101016e01690163010173016701017202",
+        "10013a820203e8070101090400",
+        "10093b0767726f75703a67820203e8070101090401030101017006",
+        "10033c016c820203e807010109040104050505050505050505050505050505050505050505050505050505050505050501010170060708060361406201010767726f75703a6703",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

@@ -7,6 +7,7 @@ mod tombstones;
 mod encodings;
 mod dns_and_reboot_samples;
 mod source_samples;
+mod single_sign_on_samples;
 mod backup_samples;
 mod group_samples;
 mod laws;

@@ -18,8 +18,19 @@ export function setCredential(text: string | null): void {
   credential.value = text;
 }
 
+export function hex(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+/** A secret that becomes a credential once the cluster has a login for it. */
+export function newLoginSecret(): string {
+  return `fizz-login-${hex(crypto.getRandomValues(new Uint8Array(32)))}`;
+}
+
 // Logging in or out applies to all tabs.
-addEventListener("storage", () => (credential.value = localStorage.getItem(STORAGE_KEY)));
+addEventListener("storage", ({ key }) => {
+  if (key === STORAGE_KEY || key === null) credential.value = localStorage.getItem(STORAGE_KEY);
+});
 
 export class ApiError extends Error {
   /** `status` is 0 if there was no response. */

@@ -46,6 +46,12 @@ export function navigate(path: string): void {
   document.querySelector("main")?.focus({ preventScroll: true });
 }
 
+/** Shows another page of the console in place of this one. A path that begins with `//` stays on this host, too. */
+export function replace(path: string): void {
+  history.replaceState(null, "", location.origin + path);
+  update();
+}
+
 addEventListener("popstate", update);
 
 addEventListener("click", (event) => {

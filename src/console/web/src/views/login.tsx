@@ -1,12 +1,14 @@
-// Logs the browser in: with a link on loopback, and with a code or an access token on a published host.
+// Logs the browser in: with a link on loopback, and with a provider, a code or an access token on a published
+// host.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { ApiError, refusal, request, setCredential } from "../api/http";
+import { ApiError, hex, newLoginSecret, refusal, request, setCredential } from "../api/http";
 import { current, setParameters } from "../state/location";
 import { Logo } from "../ui/icon";
 import { Failure, Notice, Skeleton } from "../ui/states";
 import { Command } from "../ui/text";
+import { Callback, ProviderLogin, isCallback } from "./sign-in";
 
 const POLL_INTERVAL_MS = 2000;
 const POLLS_MAX = 300;
@@ -17,16 +19,17 @@ const ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 const isPublished = location.protocol === "https:";
 
 /** The code in the link of `fizz console`. A published console takes no credential from a link. */
-export function linkCode(): string | undefined {
+function linkCode(): string | undefined {
   return isPublished ? undefined : /^#([\da-f]{32})$/.exec(current.value.hash)?.[1];
 }
 
-function hex(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+/** Whether the address brings a new login, which replaces the one that the browser may have. */
+export function bringsLogin(): boolean {
+  return isPublished ? isCallback() : linkCode() !== undefined;
 }
 
 async function newLogin(): Promise<{ secret: string; code: string }> {
-  const secret = `fizz-login-${hex(crypto.getRandomValues(new Uint8Array(32)))}`;
+  const secret = newLoginSecret();
   const hash = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(secret));
   const bits = BigInt(`0x${hex(new Uint8Array(hash))}`);
   const characters = Array.from(
@@ -111,6 +114,17 @@ function TokenLogin(): JSX.Element {
   );
 }
 
+function PublishedLogin(): JSX.Element {
+  if (isCallback()) return <Callback />;
+  return (
+    <>
+      <ProviderLogin />
+      <CodeLogin />
+      <TokenLogin />
+    </>
+  );
+}
+
 export function Login(): JSX.Element {
   return (
     <main class="login">
@@ -118,14 +132,7 @@ export function Login(): JSX.Element {
         <Logo />
         <h1>Sign in to Fizz</h1>
         {refusal.value && <Failure error={new ApiError(refusal.value.status, refusal.value.message)} />}
-        {isPublished ? (
-          <>
-            <CodeLogin />
-            <TokenLogin />
-          </>
-        ) : (
-          <LinkLogin />
-        )}
+        {isPublished ? <PublishedLogin /> : <LinkLogin />}
       </div>
     </main>
   );

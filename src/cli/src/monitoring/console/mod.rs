@@ -1,16 +1,20 @@
 //! `fizz console`: serves the web console on loopback, publishes it, and approves the logins of browsers.
 
+mod mappings;
+mod provider;
+mod role;
+
 use std::{
     io::{self, IsTerminal},
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
 };
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use fizz_client::Client;
 use fizz_console::{Api, ApiRequest, ApiResponse, Links, Site};
 use fizz_model::{LoginCode, Millis};
-use fizz_wire::{AccessRole, ApproveLogin, Console, Grant, PublishConsole};
+use fizz_wire::{ApproveLogin, Console, Grant, PublishConsole};
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use tokio::{net::TcpListener, sync::mpsc};
@@ -23,6 +27,7 @@ use crate::{
     security::rights::RightsOption,
     signals::ShutdownSignals,
 };
+use role::Role;
 
 /// `fizz console`.
 #[derive(Args, Debug)]
@@ -50,6 +55,12 @@ enum ConsoleCommand {
     Unpublish,
     /// Approve a browser's login to the published console
     Login(LoginArgs),
+    /// Manage the OpenID Connect provider with which people sign in
+    #[command(subcommand)]
+    Provider(provider::ProviderCommand),
+    /// Manage the addresses and groups that may sign in with the provider
+    #[command(subcommand)]
+    Mapping(mappings::MappingCommand),
 }
 
 #[derive(Args, Debug)]
@@ -69,24 +80,6 @@ struct LoginArgs {
     ttl: Millis,
 }
 
-/// The roles that a published console can have.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Role {
-    /// View resources, their status, logs and metrics
-    Read,
-    /// Also change projects and run commands in their containers
-    Deploy,
-}
-
-impl From<Role> for AccessRole {
-    fn from(role: Role) -> Self {
-        match role {
-            Role::Read => Self::Read,
-            Role::Deploy => Self::Deploy,
-        }
-    }
-}
-
 /// `fizz console`.
 pub(crate) async fn console(invocation: &Invocation, args: ConsoleArgs) -> Result<(), CliError> {
     match args.command {
@@ -99,6 +92,8 @@ pub(crate) async fn console(invocation: &Invocation, args: ConsoleArgs) -> Resul
             invocation.output.line("The console is no longer published, and all logins have ended.")
         }
         Some(ConsoleCommand::Login(args)) => approve(invocation, args).await,
+        Some(ConsoleCommand::Provider(command)) => provider::run(invocation, command).await,
+        Some(ConsoleCommand::Mapping(command)) => mappings::run(invocation, command).await,
     }
 }
 
