@@ -13,6 +13,8 @@ pub struct Assessment {
     conditions: Vec<Condition>,
     subjects: BTreeMap<String, Subject>,
     deadlines: Vec<Deadline>,
+    /// The deadlines after which only the state of a subject changes.
+    silent_deadlines: Vec<Deadline>,
     firsthand: BTreeSet<String>,
 }
 
@@ -126,7 +128,7 @@ impl Assessment {
     pub(crate) fn drop_problems_of(&mut self, is_dropped: impl Fn(&str) -> bool) {
         let is_kept = |it: &Condition| !it.alert.project.as_deref().is_some_and(&is_dropped);
         self.conditions.retain(is_kept);
-        self.deadlines.retain(|deadline| is_kept(&deadline.overdue));
+        self.silent_deadlines.extend(self.deadlines.extract_if(.., |it| !is_kept(&it.overdue)));
     }
 
     /// Notes that this node knows more about a subject or an alert than the others do.
@@ -182,13 +184,19 @@ impl Deadlines {
     /// Adds a problem for each change that is overdue. Call it every few seconds.
     pub fn enforce(&mut self, assessment: &mut Assessment, now: MonotonicTime) {
         let before = std::mem::take(&mut self.0);
-        for Deadline { limit, progress, overdue } in std::mem::take(&mut assessment.deadlines) {
+        let mut if_overdue = |Deadline { limit, progress, overdue }| {
             let unchanged =
                 before.get(&overdue.alert.id).filter(|(last, _)| *last == (limit, progress));
             let since = unchanged.map_or(now, |(_, since)| *since);
             self.0.insert(overdue.alert.id.clone(), ((limit, progress), since));
-            if now - since >= limit {
-                assessment.conditions.push(overdue);
+            (now - since >= limit).then_some(overdue)
+        };
+        assessment.conditions.extend(assessment.deadlines.drain(..).filter_map(&mut if_overdue));
+        for Condition { alert, .. } in assessment.silent_deadlines.drain(..).filter_map(if_overdue)
+        {
+            if let Some(subject) = assessment.subjects.get_mut(&alert.subject) {
+                subject.state = SubjectState::Problem;
+                subject.summary = alert.title;
             }
         }
     }
@@ -257,5 +265,34 @@ impl Report {
                 *known = change;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overdue_change_of_a_dropped_project_is_no_longer_changing_and_raises_no_alert() {
+        let project: ProjectName = "preview".parse().unwrap();
+        let mut deadlines = Deadlines::default();
+        let states = [0, 2_000].map(|now| {
+            let overdue = Condition::new(
+                AlertKind::SourceFailing,
+                "source:preview".into(),
+                "slow",
+                "stuck".into(),
+            );
+            let overdue = overdue.in_project(&project);
+            let deadline = Deadline { limit: Millis(1_000), progress: (WallTime(0), 0), overdue };
+            let mut assessment = Assessment::default();
+            let verdict = Verdict::changing("deploying".to_owned(), deadline);
+            assessment.source("source:preview".to_owned(), &project, verdict);
+            assessment.drop_problems_of(|_| true);
+            deadlines.enforce(&mut assessment, MonotonicTime(now));
+            assert!(assessment.conditions.is_empty());
+            assessment.subjects["source:preview"].state.clone()
+        });
+        assert_eq!(states, [SubjectState::Changing, SubjectState::Problem]);
     }
 }
