@@ -111,7 +111,7 @@ suite_recipes() {
 }
 
 suite_deep_recipes() {
-    tests "member of the recipe" tests/recipes/run.sh test_archive test_import test_stock_image
+    tests "member of the recipe" tests/recipes/run.sh test_archive test_import test_mask test_stock_image
 }
 
 suite_deep_portability() {

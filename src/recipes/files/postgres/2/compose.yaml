@@ -87,6 +87,7 @@ services:
       - {source: postgres-import_plan.py, target: /opt/postgres/recipe/import_plan.py}
       - {source: postgres-importing.py, target: /opt/postgres/recipe/importing.py}
       - {source: postgres-initialization.py, target: /opt/postgres/recipe/initialization.py}
+      - {source: postgres-masking.py, target: /opt/postgres/recipe/masking.py}
       - {source: postgres-member.py, target: /opt/postgres/recipe/member.py}
       - {source: postgres-patroni_config.py, target: /opt/postgres/recipe/patroni_config.py}
       - {source: postgres-postgres.py, target: /opt/postgres/recipe/postgres.py}
@@ -174,6 +175,7 @@ configs:
   postgres-import_plan.py: {file: ./recipe/import_plan.py}
   postgres-importing.py: {file: ./recipe/importing.py}
   postgres-initialization.py: {file: ./recipe/initialization.py}
+  postgres-masking.py: {file: ./recipe/masking.py}
   postgres-member.py: {file: ./recipe/member.py}
   postgres-patroni_config.py: {file: ./recipe/patroni_config.py}
   postgres-postgres.py: {file: ./recipe/postgres.py}

@@ -6,7 +6,7 @@ import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
 
-from . import archive_commands, data_commands
+from . import archive_commands, data_commands, masking
 from .problems import Interruption, Problem
 
 
@@ -53,6 +53,9 @@ def create_parser() -> ArgumentParser:
     command = add("import", data_commands.import_dump)
     command.add_argument("--role", metavar="NAME", help="the application's role in the dumped database")
     command.add_argument("--allow-wider-access", action="store_true", help="import even if a role gains access to data")
+    command = add("mask", masking.mask)
+    command.add_argument("sql", nargs="*", metavar="SQL", help="statements for the application's database")
+    command.add_argument("--file", action="append", default=[], help="a script for psql, which runs first")
     return parser
 
 
