@@ -27,6 +27,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("x-fizz", "engine_networks") => json!(["n"]),
         ("x-fizz", "error_page") => json!("n"),
         ("x-fizz", "group") => json!("db"),
+        ("x-fizz", "mask") => json!({"command": "mask"}),
         ("x-fizz", "monitor") => json!({"test": "check"}),
         ("x-fizz", "partition") => json!("singleton"),
         ("x-fizz", "placement") => json!({"nodes": ["a"]}),

@@ -20,7 +20,8 @@ suite_deep_observer() {
         block-mesh-port wide-route crashing-service failed-update frozen-disk long-absence old-snapshot small-packets wrong-clock preview)
     tests "observer" "${OBSERVE[@]}" --seeds 9865 6247 --steps 10 --labs 2 "${drawn[@]}"
     tests "observer with previews" "${OBSERVE[@]}" --seeds 12 --setup 'disks=own start=cluster migration=job' \
-        --step 'preview end=delete-branch' --step 'preview end=rm + power-cut @2' --step 'preview end=turn-off'
+        --step 'preview end=delete-branch data=copy' --step 'preview end=rm data=copy + power-cut @2' \
+        --step 'preview end=turn-off data=empty'
     tests "observer on postgres" "${OBSERVE[@]}" --seeds 155717 --steps 10 --database postgres "${drawn[@]}"
 }
 

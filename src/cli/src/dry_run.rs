@@ -12,7 +12,7 @@ const ID: &str = "dry_run";
 const PLANNED: &str = "\
     up, create, down, run, start, stop, restart, pause, unpause, kill, rm, scale, build, pull, push, \
     rollback, rollout pause, rollout resume, rollout promote, rollout abort, rollout force, network migrate, \
-    git sync, git pause, git resume, git approve, git rm, env set, env unset, env import, \
+    git sync, git pause, git resume, git approve, git refresh, git rm, env set, env unset, env import, \
     volume rm, volume mv, volume backup, volume restore, volume rm-backup, volume revert, volume adopt, volume reset, \
     secret create, secret rotate, secret rm, alert ack, alert silence, alert unsilence, \
     init, join, leave, drain, cordon, uncordon, rebalance, node label, node reboot, node rm, \

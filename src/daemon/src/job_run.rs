@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use fizz_cluster::state::ContainerRecord;
-use fizz_model::{ContainerId, NodeId, ServiceKey};
+use fizz_model::{ContainerId, NodeId, RuntimeId, ServiceKey};
 use fizz_node::{NodeView, Refusal, Request, Response, RunRequest};
 use fizz_runtime::{LogsRequest, Runtime};
 use futures_util::StreamExt;
@@ -98,19 +98,26 @@ impl JobRun<'_> {
 
     async fn last_lines(&self, container: &ContainerRecord) -> String {
         let Some(runtime_id) = &container.runtime_id else { return String::new() };
-        let request =
-            LogsRequest { follow: false, tail: Some(QUOTED_LINES), since: None, until: None };
-        let lines =
-            timeout(LOGS_TIMEOUT, self.runtime.logs(runtime_id, request).collect::<Vec<_>>()).await;
-        let lines = lines.unwrap_or_default().into_iter().flatten();
-        let mut text = String::new();
-        for line in lines {
-            text.push_str(&String::from_utf8_lossy(&line.line));
-            // A secret may span the parts of a long line.
-            text.extend((!line.partial).then_some(' '));
-        }
-        Redactor::for_project(&self.node.view(), self.vault, &container.service.project)
-            .redact(&mut text);
-        text.trim_end().to_owned()
+        let redactor =
+            Redactor::for_project(&self.node.view(), self.vault, &container.service.project);
+        last_lines(self.runtime, runtime_id, &redactor).await
     }
+}
+
+/// The end of a container's output, as one line without secrets.
+pub(crate) async fn last_lines(
+    runtime: &dyn Runtime,
+    id: &RuntimeId,
+    redactor: &Redactor,
+) -> String {
+    let request = LogsRequest { follow: false, tail: Some(QUOTED_LINES), since: None, until: None };
+    let lines = timeout(LOGS_TIMEOUT, runtime.logs(id, request).collect::<Vec<_>>()).await;
+    let mut text = String::new();
+    for line in lines.unwrap_or_default().into_iter().flatten() {
+        text.push_str(&String::from_utf8_lossy(&line.line));
+        // A secret may span the parts of a long line.
+        text.extend((!line.partial).then_some(' '));
+    }
+    redactor.redact(&mut text);
+    text.trim_end().to_owned()
 }

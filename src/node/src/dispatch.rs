@@ -31,7 +31,7 @@ use super::{
         requests::{generate_secret, put_secret, rotate_secret},
     },
     single_sign_on::set_identity_provider,
-    sources::{change_source, is_ending},
+    sources::{change_source, is_inactive_preview},
     store::Store,
     upgrade::requests::upgrade,
 };
@@ -162,7 +162,7 @@ impl Node {
     }
 }
 
-/// Removes the deployment of a preview that has ended, with its volumes.
+/// Removes the deployment of a preview that has ended or is refreshed, with its volumes.
 fn take_down_ended_preview(
     store: &mut Store,
     project: ProjectName,
@@ -170,7 +170,7 @@ fn take_down_ended_preview(
 ) -> Result<Response, Refusal> {
     let is_deployed =
         store.state.deployments().get(&project).is_some_and(|it| it.removal.is_none());
-    if !is_deployed || !is_ending(&store.state, &project) {
+    if !is_deployed || !is_inactive_preview(&store.state, &project) {
         return Ok(Response::Done);
     }
     down(

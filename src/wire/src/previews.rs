@@ -20,6 +20,12 @@ pub struct PreviewSettings {
     /// After how many days without a commit a preview is removed; 7 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle_days: Option<u32>,
+    /// The project on a copy of whose data they start. Without it, they start empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<String>,
+    /// With `data`: whether data is also copied if none of its services has `x-fizz.mask`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unmasked: bool,
 }
 
 /// The preview of a branch.

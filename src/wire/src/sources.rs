@@ -46,6 +46,8 @@ text_enum! {
         Resume = "resume",
         /// Approve the changes to data that wait.
         Approve = "approve",
+        /// Delete the data of a preview, and start it again on a fresh copy.
+        Refresh = "refresh",
     }
 }
 
@@ -103,7 +105,7 @@ pub struct SetSource {
     /// tags keeps its choice, and any other skips them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prereleases: Option<bool>,
-    /// Whether the project's previews may be removed with their data, as the settings have no `previews`.
+    /// Whether the previews that these settings no longer include may be removed with their data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub remove_previews: bool,
 }

@@ -65,6 +65,13 @@ fn source(view: &NodeView, project: &ProjectName, new: Option<&SourceRecord>) ->
     let was_paused = view.state.sources().get(project).is_some_and(|old| old.is_paused);
     let had_previews = preview_settings(&view.state, project).is_some();
     match new {
+        Some(new) if new.is_clearing() => {
+            let data = match new.preview().and_then(|it| it.origin.as_ref()) {
+                Some(origin) => format!("on a fresh copy of the data of {}", origin.project),
+                None => "with empty data".to_owned(),
+            };
+            format!("the data of the preview {project} is deleted, and it starts again {data}")
+        }
         Some(new) if new.preview().is_some_and(|it| it.stage != PreviewStage::Active) => {
             format!(
                 "the preview {project} is removed with its data. The next commit of its branch gets a new one"

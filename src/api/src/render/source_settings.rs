@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path};
 
-use fizz_cluster::state::{PreviewSettings, SourceRecord, SourceRole};
+use fizz_cluster::state::{DataOrigin, PreviewSettings, SourceRecord, SourceRole};
 use fizz_model::{
     HostName, WallTime,
     git::{GitRef, GitUrl, checked_branch_pattern},
@@ -92,7 +92,20 @@ fn parse_previews(settings: &wire::PreviewSettings) -> Result<PreviewSettings, S
         return Err(format!("the days without a commit must be from 1 to {IDLE_DAYS_MAX}"));
     }
     let branches = checked_branch_pattern(&settings.branches)?;
-    Ok(PreviewSettings { branches, domain, is_public: settings.public, limit, idle_days })
+    let origin = parse_origin(settings)?;
+    Ok(PreviewSettings { branches, domain, is_public: settings.public, limit, idle_days, origin })
+}
+
+fn parse_origin(settings: &wire::PreviewSettings) -> Result<Option<DataOrigin>, String> {
+    let includes_unmasked = settings.unmasked;
+    match &settings.data {
+        Some(name) => {
+            let project = name.parse().map_err(|why| format!("data: {why}"))?;
+            Ok(Some(DataOrigin { project, includes_unmasked }))
+        }
+        None if includes_unmasked => Err("`unmasked` needs a project in `data`".to_owned()),
+        None => Ok(None),
+    }
 }
 
 fn is_unfit(text: &str) -> bool {
@@ -128,6 +141,8 @@ pub fn settings_of(source: &SourceRecord) -> SourceSettings {
             public: settings.is_public,
             limit: Some(settings.limit),
             idle_days: Some(settings.idle_days),
+            data: settings.origin.as_ref().map(|origin| origin.project.to_string()),
+            unmasked: settings.origin.as_ref().is_some_and(|origin| origin.includes_unmasked),
         }),
     }
 }

@@ -1,11 +1,17 @@
 //! `/v1/previews`: the previews of a project's branches, and the passes with which browsers visit them.
 
 use axum::{Extension, Json, extract::State};
-use fizz_node::sources::parent_of;
+use fizz_cluster::state::SourceRecord;
+use fizz_model::{ProjectName, counted};
+use fizz_node::{
+    NodeView,
+    sources::{parent_of, previews_ended_by},
+};
 use fizz_wire as wire;
 
 use crate::{
     access::{
+        confinement::{Trust, require_confined_project},
         guard::Authenticated,
         rights::{RouteScope::Project, read},
     },
@@ -15,6 +21,9 @@ use crate::{
     problem::{ApiError, ApiResult},
     table::Route,
 };
+
+/// The most branches that an error names.
+const NAMED_BRANCHES_MAX: usize = 5;
 
 /// The rows of these routes in the table.
 pub(super) fn routes() -> Vec<Route> {
@@ -78,4 +87,65 @@ async fn visit(
     };
     let pass = app.delivery()?.preview_pass(&project, &caller.grant);
     Ok(Json(wire::PreviewPass { pass: pass.map_err(ApiError::Conflict)? }))
+}
+
+/// Fails unless the client may read the data that a source gives to previews: it must be able to run commands in the origin.
+/// This holds for each change of the source, as its other settings decide who gets that data.
+pub(super) fn require_data_origin(
+    app: &App,
+    trust: Trust,
+    project: &ProjectName,
+    source: &SourceRecord,
+) -> ApiResult<()> {
+    let Some(origin) = source.preview_settings().and_then(|it| it.origin.as_ref()) else {
+        return Ok(());
+    };
+    let (view, origin) = (app.backend.view(), &origin.project);
+    if !app.projects.includes(origin) {
+        return Err(ApiError::hinted(
+            format!(
+                "the access token may not read the data of `{origin}`, so it can't give that to previews"
+            ),
+            "ask somebody with the role `deploy` for both projects to do this",
+        ));
+    }
+    if let Some(parent) = parent_of(&view.state, origin) {
+        return Err(ApiError::hinted(
+            format!("`{origin}` is itself a preview of `{parent}`"),
+            "name a real project in `--preview-data`",
+        ));
+    }
+    if origin != project && view.state.deployments().get(origin).is_none() {
+        return Err(ApiError::hinted(
+            format!("previews can't get the data of `{origin}`, as it is not deployed"),
+            "name a project from `fizz ls` in `--preview-data`",
+        ));
+    }
+    require_confined_project(&view, origin, trust)
+}
+
+/// Fails if a source would end previews. A mistyped pattern, or a client that does not know their settings, deletes no data.
+pub(super) fn require_same_previews(
+    view: &NodeView,
+    project: &ProjectName,
+    source: &SourceRecord,
+) -> ApiResult<()> {
+    let ended = previews_ended_by(&view.state, project, source);
+    if ended.is_empty() {
+        return Ok(());
+    }
+    let mut named = ended[..ended.len().min(NAMED_BRANCHES_MAX)].join(", ");
+    if ended.len() > NAMED_BRANCHES_MAX {
+        named.push_str(" and others");
+    }
+    let hint = if source.preview_settings().is_some() {
+        "check the URL and the pattern of `--previews`, or add `--prune-previews` to remove them"
+    } else {
+        "repeat `--previews` and `--preview-domain` to keep them, or add `--no-previews` to remove them"
+    };
+    let previews = counted(ended.len(), "preview");
+    Err(ApiError::hinted(
+        format!("these settings would remove {previews} of `{project}` with their data: {named}"),
+        hint,
+    ))
 }

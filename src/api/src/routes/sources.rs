@@ -15,6 +15,7 @@ use fizz_node::{
 use fizz_wire::{self as wire, SourceVerb};
 
 use super::{
+    previews::{require_data_origin, require_same_previews},
     source_access::{controlled_project, open, require_settings, seal, send},
     source_logs::{LogQuery, log},
     variables::check_variables,
@@ -58,7 +59,7 @@ pub(super) fn routes() -> Vec<Route> {
             .empty_response("204", "The source is removed"),
         Route::post("/v1/sources/{project}/actions", deploy(Project), act)
             .planned()
-            .summary("Syncs, pauses or resumes a source, or approves its changes to data")
+            .summary("Syncs, pauses or resumes a source, approves its changes to data, or refreshes a preview")
             .json_body::<wire::SourceAction>()
             .response::<wire::Source>("200", "The source"),
         Route::post("/v1/sources/{project}/plan", deploy(Project), plan)
@@ -119,8 +120,9 @@ async fn set(
         source = source.without_prereleases();
     }
     require_settings(&app, trust, &project, &source, payload.settings.folder.is_some())?;
-    if source.preview_settings().is_none() && !payload.remove_previews {
-        require_no_previews(&view, &project)?;
+    require_data_origin(&app, trust, &project, &source)?;
+    if !payload.remove_previews {
+        require_same_previews(&view, &project, &source)?;
     }
     let files = requested_files(&app, &project, payload.file.clone(), payload.other_files.clone())?;
     let (repository, file) = match (&source.git, files) {
@@ -134,22 +136,8 @@ async fn set(
             return Err(invalid("a source has either a `url` or a `file`".to_owned()));
         }
     };
-    send(&app, &project, SourceRequest::Set { source, repository, file }).await?;
+    send(&app, &project, SourceRequest::Set { source: Box::new(source), repository, file }).await?;
     show(&app, &project)
-}
-
-/// A client that leaves out the settings of previews may not know them, so that alone deletes no data.
-fn require_no_previews(view: &NodeView, project: &ProjectName) -> ApiResult<()> {
-    let mut all = fizz_node::sources::previews(&view.state);
-    if view.state.sources().get(project).is_some_and(|it| it.preview_settings().is_some())
-        && all.any(|(.., preview)| preview.parent == *project)
-    {
-        return Err(ApiError::hinted(
-            format!("`{project}` has previews, which these settings would remove with their data"),
-            "repeat `--previews` and `--preview-domain` to keep them, or add `--no-previews` to remove them",
-        ));
-    }
-    Ok(())
 }
 
 /// A source that follows prereleases keeps doing so, or it would return to an earlier release. Older nodes can't skip them.
@@ -270,6 +258,7 @@ async fn act(
         SourceVerb::Sync => SourceRequest::Sync { force: payload.force },
         SourceVerb::Pause => SourceRequest::Pause(true),
         SourceVerb::Resume => SourceRequest::Pause(false),
+        SourceVerb::Refresh => SourceRequest::Refresh,
         SourceVerb::Approve => {
             let hash = payload.approval.and_then(|text| u128::from_str_radix(&text, 16).ok());
             let Some(hash) = hash else {

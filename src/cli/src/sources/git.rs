@@ -34,6 +34,8 @@ pub(crate) enum GitCommand {
         #[command(flatten)]
         listing: Listing,
     },
+    /// Delete the data of a preview, and start it again on a fresh copy
+    Refresh(Waiting),
     /// Look for a new commit now, or try a failed one again
     Sync {
         #[command(flatten)]
@@ -149,6 +151,7 @@ pub(crate) async fn run(invocation: &Invocation, command: GitCommand) -> Result<
         GitCommand::Previews { target, listing } => {
             previews::list(invocation, &target.name(invocation)?, listing).await
         }
+        GitCommand::Refresh(target) => act(invocation, target, action(SourceVerb::Refresh)).await,
         GitCommand::Sync { target, force } => {
             act(invocation, target, SourceAction { force, ..action(SourceVerb::Sync) }).await
         }
@@ -235,7 +238,7 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
     if own.is_none() {
         takeover::confirm_new_data(invocation, &project).await?;
     }
-    let remove_previews = args.previews.no_previews;
+    let remove_previews = args.previews.may_remove();
     let settings = SourceSettings {
         url: Some(url.to_string()),
         branch: args.branch,

@@ -29,12 +29,26 @@ pub(super) struct PreviewOptions {
     /// Let anybody visit the previews, without a login
     #[arg(long, requires = "previews")]
     public_previews: bool,
+    /// Start previews on a copy of this project's data, as far as `x-fizz.mask` covers it
+    #[arg(long, value_name = "PROJECT", requires = "previews")]
+    preview_data: Option<String>,
+    /// With --preview-data: also copy the data that no mask covers
+    #[arg(long, requires = "preview_data")]
+    unmasked_previews: bool,
+    /// Remove the previews whose branches no longer match, with their data
+    #[arg(long, requires = "previews")]
+    prune_previews: bool,
     /// Remove the project's previews with their data
     #[arg(long, conflicts_with = "previews")]
-    pub(super) no_previews: bool,
+    no_previews: bool,
 }
 
 impl PreviewOptions {
+    /// Whether the user agrees to the removal of previews.
+    pub(super) fn may_remove(&self) -> bool {
+        self.prune_previews || self.no_previews
+    }
+
     pub(super) fn into_settings(self) -> Option<PreviewSettings> {
         Some(PreviewSettings {
             branches: self.previews?,
@@ -42,6 +56,8 @@ impl PreviewOptions {
             public: self.public_previews,
             limit: self.preview_limit,
             idle_days: self.preview_days,
+            data: self.preview_data,
+            unmasked: self.unmasked_previews,
         })
     }
 }
@@ -49,7 +65,8 @@ impl PreviewOptions {
 /// Says what `fizz git add` has changed about previews.
 pub(super) fn announce(invocation: &Invocation, before: Option<&Source>, source: &Source) {
     let project = &source.project;
-    if let Some(PreviewSettings { branches, domain, public, .. }) = &source.settings.previews {
+    if let Some(settings) = &source.settings.previews {
+        let PreviewSettings { branches, domain, public, .. } = settings;
         let visitors = if *public {
             "Anybody can visit them"
         } else {
@@ -58,8 +75,26 @@ pub(super) fn announce(invocation: &Invocation, before: Option<&Source>, source:
         invocation.output.note(&format!(
             "Branches that match {branches} get previews below {domain}. {visitors}. See `fizz git previews {project}`."
         ));
+        announce_data(invocation, before.and_then(|it| it.settings.previews.as_ref()), settings);
     } else if before.is_some_and(|it| it.settings.previews.is_some()) {
         invocation.output.note("Branches no longer get previews.");
+    }
+}
+
+fn announce_data(invocation: &Invocation, before: Option<&PreviewSettings>, now: &PreviewSettings) {
+    let output = &invocation.output;
+    match &now.data {
+        Some(origin) if now.unmasked => output.warn(&format!(
+            "whoever can push a matching branch can read all data of {origin} that no mask covers"
+        )),
+        Some(origin) => output.note(&format!(
+            "They start on a copy of the data of {origin}, as far as `x-fizz.mask` covers it."
+        )),
+        None => {}
+    }
+    if before.is_some_and(|it| (&it.data, it.unmasked) != (&now.data, now.unmasked)) {
+        output
+            .note("Previews that exist keep their data until you run `fizz git refresh PREVIEW`.");
     }
 }
 

@@ -86,6 +86,7 @@ pub(super) enum RecordKeyEncoding {
     ClientSecret,
     Mapping(String),
     ProviderLogin(String),
+    PreviewCopy(String, u128),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -176,6 +177,7 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::IdentityProvider => Self::IdentityProvider,
             RecordKey::Mapping(whom) => Self::Mapping(whom.to_string()),
             RecordKey::ProviderLogin(name) => Self::ProviderLogin(name.to_string()),
+            RecordKey::PreviewCopy(key) => Self::PreviewCopy(key.project.to_string(), key.node.0),
             RecordKey::Watch(key) => {
                 Self::Watch(key.project.to_string(), key.version, key.content.0)
             }
@@ -314,6 +316,7 @@ impl RecordKeyEncoding {
             Self::ClientSecret => source_secret(SourceSecret::IdentityProvider),
             Self::Mapping(whom) => RecordKey::Mapping(whom.parse()?),
             Self::ProviderLogin(name) => RecordKey::ProviderLogin(name.parse()?),
+            Self::PreviewCopy(project, node) => RecordKey::PreviewCopy(copy_key(&project, node)?),
             Self::Watch(project, version, content) => {
                 RecordKey::Watch(revision_key(&project, version, content)?)
             }
@@ -335,6 +338,10 @@ fn revision_key(project: &str, version: u64, content: u128) -> Result<RevisionKe
 
 fn turn_key(project: &str, group: &str, node: u128) -> Result<TurnKey, CodecError> {
     Ok(TurnKey { project: project.parse()?, group: group.parse()?, node: NodeId(node) })
+}
+
+fn copy_key(project: &str, node: u128) -> Result<PreviewCopyKey, CodecError> {
+    Ok(PreviewCopyKey { project: project.parse()?, node: NodeId(node) })
 }
 
 fn data_key(name: String, node: u128) -> DataKey {

@@ -104,6 +104,7 @@ fn extension(
             container,
         ),
         error_page: x_fizz::error_page::decode(&settings, names),
+        mask: x_fizz::mask::decode(&settings),
         monitor: x_fizz::monitor::decode(&settings),
         is_name_of_primary: x_fizz::primary::has_service_name(&settings),
     }

@@ -15,7 +15,8 @@ use fizz_model::HostName;
 
 use crate::{LoadRequest, LoadedProject, files::Files, project, reader::Reader, tree::Path};
 use edit::Editor;
-pub(crate) use services::OOM_SCORE;
+pub use resources::own_name;
+pub use services::OOM_SCORE;
 
 /// The most entries of these sections. Each takes addresses that real projects need, too.
 const SIZE_LIMITS: [(&str, usize); 2] = [("services", 100), ("networks", 8)];

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The kernel ends processes with a higher score first when memory runs out.
-pub(crate) const OOM_SCORE: i64 = 1000;
+pub const OOM_SCORE: i64 = 1000;
 
 /// The most processes and threads of a container.
 const PROCESSES_MAX: i64 = 4096;

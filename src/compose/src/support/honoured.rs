@@ -289,6 +289,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("services.*.x-fizz.job", CONFINED),
     ("services.*.x-fizz.job.retries", CONFINED),
     ("services.*.x-fizz.job.timeout", CONFINED),
+    ("services.*.x-fizz.mask", CONFINED),
     ("services.*.x-fizz.monitor", CONFINED),
     ("services.*.x-fizz.placeholders", CONFINED),
     ("services.*.x-fizz.pre_deploy", CONFINED),

@@ -13,6 +13,7 @@ pub(super) mod federation;
 pub(super) mod group;
 pub(super) mod http;
 mod keys;
+pub(super) mod mask;
 pub(super) mod monitor;
 pub(super) mod primary;
 pub(super) mod secret;
@@ -82,7 +83,7 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 18] = [
+pub(super) const KEYS: [&str; 19] = [
     "auto_update",
     "cron",
     "disposable",
@@ -94,6 +95,7 @@ pub(super) const KEYS: [&str; 18] = [
     "http",
     "ingress",
     "job",
+    "mask",
     "monitor",
     "partition",
     "placeholders",

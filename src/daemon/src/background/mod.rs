@@ -23,7 +23,10 @@ use crate::{
         monitors::Monitors,
         observer::Observer,
     },
-    data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
+    data::{
+        volume_backups::VolumeBackups,
+        volume_manager::{PreviewCopies, VolumeManager},
+    },
     delivery::{
         Attempts, CommitStatuses, Delivery, FailedRollouts, ImageUpdates, Polls, PreviewCleanup,
         Previews, webhooks,
@@ -132,7 +135,10 @@ impl Background {
             return;
         }
         run.task("data", SHORT, |it| Arc::clone(&services.data).run(it));
-        run.duty("volumes", Arc::new(VolumeManager::new(services)));
+        let manager = Arc::new(VolumeManager::new(services));
+        run.duty("volumes", Arc::clone(&manager));
+        let executor = self.executor.clone();
+        run.duty("preview copies", Arc::new(PreviewCopies { manager, executor }));
         run.duty("certificates", Arc::new(CertificateManager::new(self.certificates)));
         let jobs = AddressJobs::new(services, addresses.job_results.clone());
         run.duty("address jobs", Arc::new(jobs));

@@ -8,6 +8,8 @@ use fizz_runtime::{Runtime, RuntimeError, labels};
 use tokio::time::timeout;
 use tracing::debug;
 
+use super::executor::mask_owner;
+
 const PAUSE_IMAGE_PREFIX: &str = "fizz.internal/pause:";
 
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -44,7 +46,8 @@ pub(crate) async fn of_other_nodes(
     me: NodeId,
 ) -> Result<Vec<String>, RuntimeError> {
     let containers = runtime.container_summaries().await?;
-    let is_foreign = |node: Option<NodeId>| node.is_some_and(|node| node != me);
+    let is_foreign =
+        |node: Option<NodeId>| node.is_some_and(|node| ![me, mask_owner(me)].contains(&node));
     let foreign = containers.iter().filter(|it| is_foreign(it.node));
     let pause_container_of =
         |id: &String| containers.iter().find(|it| it.labels.get(labels::SANDBOX_OF) == Some(id));

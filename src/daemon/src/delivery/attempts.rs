@@ -359,6 +359,7 @@ impl<'a> Attempt<'a> {
                     self.log.add(UNCHANGED);
                     return Ok(SourceStage::Done);
                 }
+                delivery.provide_data(self.project, &self.log).await?;
                 // The clocks of nodes differ, and this must count as the last deployment.
                 let earlier =
                     self.status.deployed.map(|(time, _)| time + Millis(1)).unwrap_or_default();

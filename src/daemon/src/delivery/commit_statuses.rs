@@ -108,7 +108,8 @@ async fn report(url: &GitUrl, token: &str, status: &CommitStatus) -> Outcome {
 
 /// The status of the commit of a source's current attempt. `None` if the source's state says nothing about that commit.
 fn status_of(view: &NodeView, source: &Source<'_>) -> Option<CommitStatus> {
-    let has_ended = source.record.preview().is_some_and(|it| it.stage != PreviewStage::Active);
+    let has_ended =
+        source.record.preview().is_some_and(|it| matches!(it.stage, PreviewStage::Ending(_)));
     let attempt = if has_ended { source.status } else { source.current_attempt() }?;
     let (commit, _) = attempt.commit.clone()?;
     let (verdict, description) = match source.state() {

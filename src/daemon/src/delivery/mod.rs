@@ -21,6 +21,7 @@ mod pins;
 mod plan;
 mod polls;
 mod preview_cleanup;
+mod preview_data;
 mod previews;
 mod pulled_images;
 mod repository;

@@ -1,4 +1,4 @@
-//! Removes what an ended preview has left on this node. Unlike `fizz down`, this also reaches a node that was offline.
+//! Removes what a preview that has ended or is refreshed has left on this node. Unlike `fizz down`, this also reaches a node that was offline.
 
 use std::{io::ErrorKind, sync::Arc, time::Duration};
 
@@ -64,6 +64,9 @@ impl PreviewCleanup {
         let has_runtime = view.state.nodes().get(&view.me).is_some_and(|it| it.runtime.is_some());
         if has_runtime {
             self.executor.tear_down_with_volumes(project).await?;
+        }
+        // A preview that is refreshed needs its images again.
+        if has_runtime && !view.state.sources().get(project).is_some_and(|it| it.is_clearing()) {
             self.images.remove_project(project).await.map_err(|error| error.to_string())?;
         }
         let folder = default_folder(project.as_str());

@@ -19,6 +19,9 @@ use crate::config::Config;
 
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// One in this many bytes of a file system stay free, so that no service finds its disk full.
+const RESERVE_DIVISOR: u64 = 10;
+
 /// The default data directories of runtimes, for a runtime that does not answer.
 const DEFAULT_RUNTIME_ROOTS: [&str; 3] =
     ["/var/lib/docker", "/var/lib/containers", "/var/lib/containerd"];
@@ -29,6 +32,13 @@ pub(crate) struct FileSystems {
     pub(crate) measured: Vec<FactResult<FileSystem>>,
     /// Their device numbers.
     pub(crate) devices: Vec<u64>,
+}
+
+/// How many bytes work that is not essential may write to the file system of a directory. It blocks.
+pub(crate) fn spare_bytes(directory: &Path) -> std::io::Result<u64> {
+    let space = statvfs(directory)?;
+    let blocks = space.blocks_available().saturating_sub(space.blocks() / RESERVE_DIVISOR);
+    Ok(blocks.saturating_mul(space.fragment_size()))
 }
 
 /// The directories to which a runtime writes. There are none if it does not tell.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{ContainerSpec, Monitor, NetworkAttachment, NetworkSpec, ProjectSpec, ServiceSpec};
-use crate::ServiceName;
+use crate::{Millis, ServiceName};
 
 /// The keys of a service that have no field in its [`ServiceSpec`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,10 +20,32 @@ pub struct ServiceExtension {
     pub engine_networks: BTreeSet<String>,
     /// `x-fizz.error_page`: the key of the config that the HTTP proxy serves while no replica can serve a request.
     pub error_page: Option<String>,
+    /// `x-fizz.mask`.
+    pub mask: Option<Mask>,
     /// `x-fizz.monitor`.
     pub monitor: Option<Monitor>,
     /// `x-fizz.primary.service_name`: whether the service's own name and its aliases lead only to its primary.
     pub is_name_of_primary: bool,
+}
+
+/// What happens to a copy of a service's data before a preview gets it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mask {
+    /// Nothing: the data has nothing to hide.
+    NotNeeded,
+    /// A job changes it.
+    Job(MaskJob),
+}
+
+/// A command that runs on a copy of a service's data, in a container like the service's, without a network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MaskJob {
+    /// The program and its arguments, which replace the image's entrypoint.
+    pub command: Vec<String>,
+    /// The user, if it is not that of the service.
+    pub user: Option<String>,
+    /// How long it may run.
+    pub timeout: Millis,
 }
 
 impl ServiceExtension {

@@ -37,7 +37,9 @@ pub use deploy::{
     Dependency, DependencyCondition, DeployMode, DeploySpec, FailureAction, REPLICAS_MAX,
     RestartCondition, RestartSpec, UpdateOrder, UpdateSpec,
 };
-pub use extension::{ExtendedProject, ExtendedService, ProjectExtension, ServiceExtension};
+pub use extension::{
+    ExtendedProject, ExtendedService, Mask, MaskJob, ProjectExtension, ServiceExtension,
+};
 pub use file_server::{FileProtocol, FileServer};
 pub use file_set::FileSetUse;
 pub use health::{HealthSpec, HealthTest, HttpCheck, Monitor, PrimaryCheck, TcpCheck};

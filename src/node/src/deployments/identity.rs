@@ -46,6 +46,10 @@ const MONITORS: Feature =
 const ERROR_PAGES: Feature =
     Feature { name: "error pages", encoding_version: EncodingVersion(16), first_release: "0.7" };
 
+/// `x-fizz.mask`. An older node could not read the definition of the service.
+const MASKS: Feature =
+    Feature { name: "masks", encoding_version: EncodingVersion(16), first_release: "0.7" };
+
 /// `x-fizz.monitor.measurements` and `x-fizz.primary.service_name`. An older node could not read the definition, either.
 const MEASUREMENTS: Feature = Feature {
     name: "measurements of monitors",
@@ -111,6 +115,7 @@ pub(super) fn extension_errors(store: &Store, project: &ExtendedProject) -> Vec<
     for (name, extension) in &project.extension.services {
         for (key, is_set, feature) in [
             ("error_page", extension.error_page.is_some(), ERROR_PAGES),
+            ("mask", extension.mask.is_some(), MASKS),
             ("monitor", extension.monitor.is_some(), MONITORS),
             (
                 "monitor",

@@ -207,11 +207,16 @@ requests! {
     Source(project: ProjectName, request: Box<SourceRequest>) => match **request {
         SourceRequest::Remove | SourceRequest::Pause(true) => REVOCATION,
         SourceRequest::Preview(PreviewStep::End) => REVOCATION,
-        SourceRequest::Progress(_) | SourceRequest::Branches(_) | SourceRequest::Preview(_) => WRITE,
+        SourceRequest::Progress(_)
+        | SourceRequest::Branches(_)
+        | SourceRequest::Preview(_)
+        | SourceRequest::Copy(_)
+        | SourceRequest::Copied(..) => WRITE,
         SourceRequest::Set { .. }
         | SourceRequest::Pause(false)
         | SourceRequest::Sync { .. }
         | SourceRequest::Approve(_)
+        | SourceRequest::Refresh
         | SourceRequest::Variables(..)
         | SourceRequest::FailRollout(..) => USER_CHANGE,
     },

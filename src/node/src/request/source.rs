@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use fizz_cluster::state::{RepositoryRecord, SealedSecret, SourceRecord, SourceStatusRecord};
-use fizz_model::ContentHash;
+use fizz_cluster::state::{
+    PreviewCopyRecord, PreviewCopyStage, RepositoryRecord, SealedSecret, SourceRecord,
+    SourceStatusRecord,
+};
+use fizz_model::{ContentHash, NodeId, WallTime};
 
 /// A change of a project's source or variables, or a report about its deployment.
 #[derive(Clone, Debug)]
@@ -11,7 +14,7 @@ pub enum SourceRequest {
     /// Add or replace the source.
     Set {
         /// Its settings.
-        source: SourceRecord,
+        source: Box<SourceRecord>,
         /// Its repository with its credentials, if they are new or change.
         repository: Option<(RepositoryRecord, SealedSecret)>,
         /// Its file, if it is pasted.
@@ -28,6 +31,8 @@ pub enum SourceRequest {
     },
     /// Approve the changes to data with this hash.
     Approve(ContentHash),
+    /// Delete the data of the preview that the project is, and start it again.
+    Refresh,
     /// Set variables. `None` removes one.
     Variables(VariableScope, BTreeMap<String, Option<SealedSecret>>),
     /// Record the progress of an attempt.
@@ -38,6 +43,10 @@ pub enum SourceRequest {
     Branches(BTreeMap<String, String>),
     /// Take a step in the life of the preview that the project is.
     Preview(PreviewStep),
+    /// Have these nodes copy data for the preview that the project is, in place of any earlier request.
+    Copy(BTreeMap<NodeId, PreviewCopyRecord>),
+    /// Record the result of this node's part of the copy that was requested at this time.
+    Copied(WallTime, PreviewCopyStage),
 }
 
 /// Who gets the variables that are stored for a project.
@@ -56,6 +65,8 @@ pub enum PreviewStep {
     Write(Box<SourceRecord>),
     /// Take it down with its volumes.
     End,
+    /// Take it down with its volumes, and let it start again.
+    Clear,
     /// Record that this node has nothing left of it.
     Cleaned,
     /// Delete its last records.

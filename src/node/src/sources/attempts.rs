@@ -201,6 +201,7 @@ impl<'a> Source<'a> {
     pub fn state(&self) -> SourceState<'a> {
         let view = self.view;
         match self.current_attempt().map(|status| &status.stage) {
+            _ if self.record.is_clearing() => SourceState::Preparing,
             _ if self.record.is_paused => SourceState::Paused,
             None | Some(SourceStage::Preparing(_)) => SourceState::Preparing,
             Some(SourceStage::AwaitingApproval(hash, changes)) => {

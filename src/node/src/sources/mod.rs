@@ -32,11 +32,12 @@ pub use origins::followers;
 pub use preview_requests::owner_of;
 pub(crate) use previews::wildcard_of;
 pub use previews::{
-    BranchPreview, Inactivity, branch_of, is_preview, parent_of, preview_settings, previews,
+    BranchPreview, CopyObstacle, CopyPart, CopyState, CopyWork, DataWriter, Inactivity, MaskRun,
+    branch_of, is_preview, parent_of, preview_settings, previews, previews_ended_by,
     reaches_preview, with_previews,
 };
 pub use provenance::{BuiltImage, Provenance, SkippedCommit};
-pub(crate) use requests::{change_source, is_ending};
+pub(crate) use requests::{change_source, is_inactive_preview};
 pub(crate) use revisions::pause_for_removal;
 pub use rollbacks::Rollback;
 pub use same_images::ImageComparison;

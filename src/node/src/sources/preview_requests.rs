@@ -14,10 +14,12 @@ use fizz_model::ProjectName;
 
 use super::{
     origins::source_removal,
-    previews::{branch_of, dismiss, next_branches},
+    previews::{branch_of, dismiss, forget_copies, next_branches},
     revisions::next_revision,
 };
 use crate::{Now, Refusal, data::users::DataUsers, request::source::PreviewStep, store::Store};
+
+const ENDING: PreviewStage = PreviewStage::Ending(BTreeSet::new());
 
 /// Records what a poll has found for a parent.
 pub(super) fn record_branches(
@@ -53,25 +55,35 @@ pub(super) fn step_changes(
             vec![next_revision(project, *source, now.wall)]
         }
         (PreviewStep::End, Some((source, preview))) => {
-            vec![ending(project, source, preview, BTreeSet::new())]
+            deactivation(state, project, at_stage(source, preview, ENDING), now)
         }
-        (
-            PreviewStep::Cleaned,
-            Some((source, preview @ Preview { stage: PreviewStage::Ending(done), .. })),
-        ) => {
-            let done = done.iter().copied().chain([store.me]).collect();
+        (PreviewStep::Clear, Some((source, _))) if source.is_clearing() => {
+            refresh(state, project, source, now)?
+        }
+        (PreviewStep::Cleaned, Some((source, preview)))
+            if preview.stage != PreviewStage::Active =>
+        {
+            let mut stage = preview.stage.clone();
+            if let PreviewStage::Ending(done) | PreviewStage::Clearing(done) = &mut stage {
+                done.insert(store.me);
+            }
             let users = DataUsers::new(store);
             let own_paths = state.volumes().filter(|(name, it)| {
                 it.owner == store.me && is_below(name, &source.folder) && users.of(name).is_empty()
             });
             let released = own_paths.map(|(name, _)| Change::Volume(name.to_owned(), None));
-            released.chain([ending(project, source, preview, done)]).collect()
+            let cleaned = Arc::new(at_stage(source, preview, stage));
+            released.chain([Change::Source(project.clone(), Some(cleaned))]).collect()
         }
         (PreviewStep::Forget, Some((source, Preview { stage: PreviewStage::Ending(_), .. }))) => {
             [source_removal(state, project, source), leftover_records(store, project)].concat()
         }
         (
-            PreviewStep::Write(_) | PreviewStep::End | PreviewStep::Cleaned | PreviewStep::Forget,
+            PreviewStep::Write(_)
+            | PreviewStep::End
+            | PreviewStep::Clear
+            | PreviewStep::Cleaned
+            | PreviewStep::Forget,
             _,
         ) => {
             return Err(Refusal::Conflict(format!("`{project}` has changed in the meantime")));
@@ -85,21 +97,52 @@ pub(super) fn removal_by_user(
     project: &ProjectName,
     source: &SourceRecord,
     preview: &Preview,
+    now: Now,
 ) -> Vec<Change> {
     let dismissal = dismiss(state, &preview.parent, branch_of(source));
-    dismissal.into_iter().chain([ending(project, source, preview, BTreeSet::new())]).collect()
+    let ending = deactivation(state, project, at_stage(source, preview, ENDING), now);
+    dismissal.into_iter().chain(ending).collect()
 }
 
-fn ending(
+/// Deletes the containers and the data of a preview for a user. It then starts like a new one.
+pub(super) fn refresh(
+    state: &ClusterState,
     project: &ProjectName,
     source: &SourceRecord,
-    preview: &Preview,
-    done: BTreeSet<fizz_model::NodeId>,
-) -> Change {
-    let role =
-        SourceRole::Preview(Preview { stage: PreviewStage::Ending(done), ..preview.clone() });
-    let source = SourceRecord { is_paused: true, role, ..source.clone() };
-    Change::Source(project.clone(), Some(Arc::new(source)))
+    now: Now,
+) -> Result<Vec<Change>, Refusal> {
+    let Some(preview) = source.preview() else {
+        return Err(Refusal::Conflict(format!(
+            "`{project}` is no preview, so Fizz does not replace its data: name one from `fizz git previews {project}`"
+        )));
+    };
+    let clearing = at_stage(source, preview, PreviewStage::Clearing(BTreeSet::new()));
+    Ok(deactivation(state, project, clearing, now))
+}
+
+/// The paused source of a preview in a stage in which it is not active.
+fn at_stage(source: &SourceRecord, preview: &Preview, stage: PreviewStage) -> SourceRecord {
+    let role = SourceRole::Preview(Preview { stage, ..preview.clone() });
+    SourceRecord { is_paused: true, role, ..source.clone() }
+}
+
+fn deactivation(
+    state: &ClusterState,
+    project: &ProjectName,
+    source: SourceRecord,
+    now: Now,
+) -> Vec<Change> {
+    forget_attempts(state, project).chain([next_revision(project, source, now.wall)]).collect()
+}
+
+/// A preview that starts again counts its versions from 1, and needs another copy.
+fn forget_attempts<'a>(
+    state: &'a ClusterState,
+    project: &ProjectName,
+) -> impl Iterator<Item = Change> + use<'a> {
+    let failure =
+        state.failed_rollouts().get(project).map(|_| Change::FailedRollout(project.clone(), None));
+    forget_copies(state, project).chain(failure)
 }
 
 /// Removes what outlasts the deployment of any other project: its variables, its stored secrets, its notices, and the
@@ -112,13 +155,11 @@ fn leftover_records(store: &Store, project: &ProjectName) -> Vec<Change> {
         .all_data()
         .filter(|(key, data)| data.project == *project && users.of(&key.name).is_empty());
     let notices = state.notices().iter().filter(|(_, notice)| notice.project == *project);
-    let failure =
-        state.failed_rollouts().get(project).map(|_| Change::FailedRollout(project.clone(), None));
     secrets
         .map(|path| Change::Secret(path.clone(), None))
         .chain(data.map(|(key, _)| Change::Data(key.clone(), None)))
         .chain(notices.map(|(id, _)| Change::Notice(id.clone(), None)))
-        .chain(failure)
+        .chain(forget_attempts(state, project))
         .collect()
 }
 

@@ -15,7 +15,8 @@ use super::{
     Provenance, SourceRequest, VariableScope,
     failed_rollouts::fail_rollout,
     origins::{release_origin, source_removal},
-    preview_requests::{record_branches, removal_by_user, step_changes},
+    preview_requests::{record_branches, refresh, removal_by_user, step_changes},
+    previews::{finish_copy, request_copy},
     revisions::next_revision,
 };
 use crate::{
@@ -43,21 +44,19 @@ pub(crate) fn change_source(
     let revised = |source| vec![next_revision(project, source, now.wall)];
     let changes = match request {
         SourceRequest::Set { source, repository, file } => {
-            set(store, project, source, (repository, file), now.wall)?
+            set(store, project, *source, (repository, file), now.wall)?
         }
         SourceRequest::Remove => {
             let source = existing()?;
             match source.preview() {
-                Some(preview) => removal_by_user(&store.state, project, &source, preview),
+                Some(preview) => removal_by_user(&store.state, project, &source, preview, now),
                 None => source_removal(&store.state, project, &source),
             }
         }
-        SourceRequest::Pause(_) | SourceRequest::Sync { .. }
-            if is_ending(&store.state, project) =>
+        SourceRequest::Pause(_) | SourceRequest::Sync { .. } | SourceRequest::Refresh
+            if is_inactive_preview(&store.state, project) =>
         {
-            return Err(Refusal::Conflict(format!(
-                "the preview `{project}` is being removed: push a commit to its branch to get a new one"
-            )));
+            return Err(not_active(&store.state, project));
         }
         SourceRequest::Pause(is_paused) => revised(SourceRecord { is_paused, ..existing()? }),
         SourceRequest::Sync { force } => {
@@ -83,6 +82,7 @@ pub(crate) fn change_source(
             }
             revised(SourceRecord { approved: Some(hash), ..existing()? })
         }
+        SourceRequest::Refresh => refresh(&store.state, project, &existing()?, now)?,
         SourceRequest::Variables(scope, variables) => {
             set_variables(store, project, scope, variables)?
         }
@@ -97,15 +97,28 @@ pub(crate) fn change_source(
             Vec::from_iter(record_branches(store, project, &references, now))
         }
         SourceRequest::Preview(step) => step_changes(store, project, step, now)?,
+        SourceRequest::Copy(parts) => request_copy(&store.state, project, parts)?,
+        SourceRequest::Copied(requested, stage) => {
+            finish_copy(store, project, requested, stage, now)?
+        }
     };
     store.write_batch(changes, now);
     Ok(Response::Done)
 }
 
-/// Whether a project is a preview that is being removed.
-pub(crate) fn is_ending(state: &ClusterState, project: &ProjectName) -> bool {
+/// Whether a project is a preview whose containers and data are being removed.
+pub(crate) fn is_inactive_preview(state: &ClusterState, project: &ProjectName) -> bool {
     let preview = state.sources().get(project).and_then(|source| source.preview());
     preview.is_some_and(|preview| preview.stage != PreviewStage::Active)
+}
+
+fn not_active(state: &ClusterState, project: &ProjectName) -> Refusal {
+    let why = if state.sources().get(project).is_some_and(|source| source.is_clearing()) {
+        "is being refreshed: wait for that with `fizz git logs --follow`"
+    } else {
+        "is being removed: push a commit to its branch to get a new one"
+    };
+    Refusal::Conflict(format!("the preview `{project}` {why}"))
 }
 
 fn skips_failed_commit(state: &ClusterState, project: &ProjectName) -> bool {

@@ -36,6 +36,7 @@ mod scaling_down;
 mod secrets;
 mod secrets_lock;
 mod sharing;
+mod preview_data;
 mod previews;
 mod sources;
 mod automatic;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{
-    Change, PollRecord, PreviewSettings, RepositoryRecord, SOURCES, SourceRecord, SourceRole,
+    Change, DataOrigin, PollRecord, PreviewSettings, RepositoryRecord, SOURCES, SourceRecord,
+    SourceRole,
 };
 use fizz_model::{ProjectName, ProjectRights, WallTime, git::GitRef};
 
@@ -11,8 +12,8 @@ use super::harness::{Harness, sealed};
 use crate::{
     RecordCheck, RecordRequest, Request,
     sources::{
-        PreviewStep, SourceRequest, VariableScope, next_failure, previews, variables_of,
-        with_previews,
+        PreviewStep, SourceRequest, VariableScope, next_failure, previews, previews_ended_by,
+        variables_of, with_previews,
     },
 };
 
@@ -23,15 +24,25 @@ fn shop() -> ProjectName {
     "shop".parse().unwrap()
 }
 
-fn send(harness: &mut Harness, project: ProjectName, request: SourceRequest) {
+pub(super) fn send(harness: &mut Harness, project: ProjectName, request: SourceRequest) {
     harness.request(Request::Source(project, Box::new(request))).unwrap();
 }
 
 /// A trusted project, all of whose branches get previews.
 fn with_limit(limit: u32) -> Harness {
+    with_settings(limit, None)
+}
+
+pub(super) fn with_settings(limit: u32, origin: Option<DataOrigin>) -> Harness {
     let domain = "previews.example.com".parse().unwrap();
-    let settings =
-        PreviewSettings { branches: "*".into(), domain, is_public: false, limit, idle_days: 7 };
+    let settings = PreviewSettings {
+        branches: "*".into(),
+        domain,
+        is_public: false,
+        limit,
+        idle_days: 7,
+        origin,
+    };
     let source = SourceRecord {
         git: Some((URL.parse().unwrap(), GitRef::Branch("main".into()))),
         files: vec![],
@@ -47,7 +58,11 @@ fn with_limit(limit: u32) -> Harness {
     };
     let repository = Some((RepositoryRecord::default(), sealed("keys")));
     let mut harness = Harness::new();
-    send(&mut harness, shop(), SourceRequest::Set { source, repository, file: None });
+    send(
+        &mut harness,
+        shop(),
+        SourceRequest::Set { source: Box::new(source), repository, file: None },
+    );
     harness
 }
 
@@ -62,7 +77,7 @@ fn record_poll(harness: &mut Harness, has_failed: bool) {
 }
 
 /// Polls a repository whose branches are given as `NAME=COMMIT`, and returns those that then have previews.
-fn poll(harness: &mut Harness, branches: &str) -> String {
+pub(super) fn poll(harness: &mut Harness, branches: &str) -> String {
     harness.advance(1_000);
     let pairs = branches.split(' ').filter_map(|pair| pair.split_once('='));
     let references = pairs.map(|(name, commit)| (format!("refs/heads/{name}"), commit.to_owned()));
@@ -72,7 +87,7 @@ fn poll(harness: &mut Harness, branches: &str) -> String {
 }
 
 /// Takes all steps that are due some days from now, as the daemon does. Returns the branches that have previews.
-fn settle(harness: &mut Harness, days: u64) -> String {
+pub(super) fn settle(harness: &mut Harness, days: u64) -> String {
     let (parent, time) = (shop(), WallTime(harness.now().wall.0 + days * DAY_MS));
     for _ in 0..10 {
         let view = harness.view();
@@ -93,7 +108,7 @@ fn settle(harness: &mut Harness, days: u64) -> String {
     panic!("the steps do not end");
 }
 
-fn first_preview(harness: &Harness) -> ProjectName {
+pub(super) fn first_preview(harness: &Harness) -> ProjectName {
     previews(&harness.view().state).next().unwrap().0.clone()
 }
 
@@ -168,6 +183,7 @@ fn no_step_touches_a_project_that_is_no_preview() {
     for step in [
         PreviewStep::Write(Box::new(source)),
         PreviewStep::End,
+        PreviewStep::Clear,
         PreviewStep::Cleaned,
         PreviewStep::Forget,
     ] {
@@ -194,4 +210,29 @@ fn no_record_is_left_of_a_hundred_previews_and_their_parent() {
         state.repositories().iter().count(),
     ];
     assert_eq!(counts, [0; 3]);
+}
+
+#[test]
+fn settings_name_the_previews_that_they_would_end() {
+    let mut harness = with_limit(10);
+    poll(&mut harness, "main=1 fix=2 feature/a=3");
+    let view = harness.view();
+    let ended = |change: fn(&mut SourceRecord)| {
+        let mut source = SourceRecord::clone(view.state.sources().get(&shop()).unwrap());
+        change(&mut source);
+        previews_ended_by(&view.state, &shop(), &source).join(" ")
+    };
+    assert_eq!(ended(|source| source.is_trusted = false), "");
+    assert_eq!(ended(|source| source.role = SourceRole::Plain), "feature/a fix");
+    let other_url = |source: &mut SourceRecord| {
+        source.git =
+            Some(("https://git.example.com/other.git".parse().unwrap(), GitRef::DefaultBranch));
+    };
+    assert_eq!(ended(other_url), "feature/a fix");
+    let narrower = |source: &mut SourceRecord| {
+        if let SourceRole::Parent(settings) = &mut source.role {
+            settings.branches = "feature/*".to_owned();
+        }
+    };
+    assert_eq!(ended(narrower), "fix");
 }

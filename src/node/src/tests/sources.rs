@@ -38,8 +38,10 @@ pub(super) fn follow(harness: &mut Harness, url: Option<&str>) -> Result<Respons
         RepositoryRecord { deploy_key: None, host_keys: vec![], age_recipient: "age1".to_owned() };
     let repository = url.map(|_| (keys, sealed("keys")));
     let file = url.is_none().then(|| sealed("services: {}"));
-    harness
-        .request(Request::Source(shop(), Box::new(SourceRequest::Set { source, repository, file })))
+    harness.request(Request::Source(
+        shop(),
+        Box::new(SourceRequest::Set { source: Box::new(source), repository, file }),
+    ))
 }
 
 fn record_poll(harness: &mut Harness, heads: BTreeMap<GitRef, Option<String>>) {

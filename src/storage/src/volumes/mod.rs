@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 mod earlier_copies;
+mod handover;
 
 use super::{
     confined_mounts::require_stable,

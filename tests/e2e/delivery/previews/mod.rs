@@ -1,5 +1,6 @@
 //! Previews of branches. The browser's part of their login is in the tests of the console.
 
+mod data;
 mod deep;
 mod site;
 

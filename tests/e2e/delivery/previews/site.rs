@@ -36,22 +36,42 @@ pub(super) struct Preview {
 impl Site {
     /// Deploys the real project, and gives the branches `feature/*` previews with these further options.
     pub(super) fn new(lab: Arc<Lab>, options: &[&str]) -> Self {
+        Self::with_compose(lab, REAL, options)
+    }
+
+    /// The same for a project that extends [`REAL`].
+    pub(super) fn with_compose(lab: Arc<Lab>, compose: &str, options: &[&str]) -> Self {
         let shop = Project::in_lab(lab, "shop");
         let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ca.key";
         let authority = format!("openssl req -x509 {key} -subj /CN=Test -out ca.pem 2>&1");
         shop.lab.shell("a", &format!("{authority}; fizz cert add ca.pem ca.key --authority test"));
         shop.repository.write("www/cgi-bin/page", PAGE);
         shop.lab.shell("a", "chmod +x shop.git/www/cgi-bin/page");
-        shop.repository.commit_compose(REAL);
+        shop.repository.commit_compose(compose);
         shop.run(&["env", "set", "WORD=real"]);
-        shop.add(
-            &[
-                &["--trusted", "--previews", "feature/*", "--preview-domain", "preview.test"],
-                options,
-            ]
-            .concat(),
-        );
-        Self { shop }
+        let site = Self { shop };
+        site.configure(options);
+        site
+    }
+
+    /// Gives the branches `feature/*` previews with these further options.
+    pub(super) fn configure(&self, options: &[&str]) -> String {
+        let previews = ["--trusted", "--previews", "feature/*", "--preview-domain", "preview.test"];
+        self.shop.add(&[&previews, options].concat())
+    }
+
+    /// Runs a script in a service of a preview.
+    #[track_caller]
+    pub(super) fn exec(&self, preview: &str, service: &str, script: &str) -> String {
+        self.shop.lab.nodes.run("a", &["-p", preview, "exec", "-T", service, "sh", "-c", script])
+    }
+
+    /// Checks that these nodes have no copy that is not masked yet, and no container of a mask.
+    pub(super) fn assert_nothing_is_unmasked(&self, names: &[&str]) {
+        for node in names {
+            let all = self.shop.lab.shell(node, "docker volume ls; docker ps -a; ls -AR /srv");
+            assert!(!all.contains("unmasked") && !all.contains("fizz-mask"), "{node}: {all}");
+        }
     }
 
     /// Gives a new branch a commit with this Compose file, and with the files that were written since the last commit.

@@ -24,6 +24,7 @@ mod notice;
 mod notification;
 mod person;
 mod preview;
+mod preview_copy;
 mod reboot;
 mod replica_requests;
 mod secret;
@@ -74,8 +75,10 @@ pub use notification::{
 };
 pub use person::{PEOPLE, PersonRecord};
 pub use preview::{
-    Branch, BranchesRecord, PREVIEWS, Preview, PreviewSettings, PreviewStage, SourceRole,
+    Branch, BranchesRecord, DataOrigin, PREVIEWS, Preview, PreviewSettings, PreviewStage,
+    SourceRole,
 };
+pub use preview_copy::{PreviewCopyKey, PreviewCopyRecord, PreviewCopyStage};
 pub use reboot::{NodeRebootRecord, REBOOTS, RebootRecord, RebootStage};
 pub use replica_requests::{ContainerRun, Forced, ReplicaRequests};
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
@@ -115,6 +118,7 @@ pub(super) use {
     notification::{ChannelEncoding, DeliveryEncoding, SilenceEncoding},
     person::PersonEncoding,
     preview::BranchesEncoding,
+    preview_copy::PreviewCopyEncoding,
     reboot::{NodeRebootEncoding, RebootEncoding},
     replica_requests::ReplicaRequestsEncoding,
     secret::SecretEncoding,
@@ -198,6 +202,12 @@ macro_rules! newer_kinds {
             ProviderLogin(name: fizz_model::GrantName) => ProviderLoginRecord {
                 collection: pub provider_logins as LwwMap, encoding: ProviderLoginEncoding,
                 tag: 45, since: EncodingVersion(16), in_backups: false,
+                changed: None,
+            }
+            /// Requests or records a node's part of the data of a preview, or forgets it.
+            PreviewCopy(key: PreviewCopyKey) => PreviewCopyRecord {
+                collection: pub preview_copies as LwwMap, encoding: PreviewCopyEncoding,
+                tag: 46, since: EncodingVersion(16), in_backups: false,
                 changed: None,
             }
             // Add a new row here.

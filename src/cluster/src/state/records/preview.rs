@@ -42,6 +42,17 @@ pub struct PreviewSettings {
     pub limit: u32,
     /// After how many days without a commit a preview is removed.
     pub idle_days: u32,
+    /// The data on a copy of which they start. Without it, they start empty.
+    pub origin: Option<DataOrigin>,
+}
+
+/// The project on a copy of whose data a preview starts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataOrigin {
+    /// The project.
+    pub project: ProjectName,
+    /// Whether data is also copied if none of its services has `x-fizz.mask`.
+    pub includes_unmasked: bool,
 }
 
 /// What the source of a preview records about it.
@@ -51,6 +62,8 @@ pub struct Preview {
     pub parent: ProjectName,
     /// Its main host.
     pub host: HostName,
+    /// The data on a copy of which it starts.
+    pub origin: Option<DataOrigin>,
     /// Whether it is being removed.
     pub stage: PreviewStage,
 }
@@ -63,6 +76,19 @@ pub enum PreviewStage {
     /// It is being removed, and these nodes have nothing left of it. A node adds itself again if a concurrent write has
     /// dropped it.
     Ending(BTreeSet<NodeId>),
+    /// Its containers and its data are being removed in the same way. It then starts again.
+    Clearing(BTreeSet<NodeId>),
+}
+
+impl PreviewStage {
+    /// The nodes that have removed their part, unless the preview is active.
+    #[must_use]
+    pub fn cleaned_nodes(&self) -> Option<&BTreeSet<NodeId>> {
+        match self {
+            Self::Active => None,
+            Self::Ending(nodes) | Self::Clearing(nodes) => Some(nodes),
+        }
+    }
 }
 
 /// The branches that match the pattern of a parent.
@@ -91,12 +117,17 @@ pub(super) struct SettingsEncoding {
     is_public: bool,
     limit: u32,
     idle_days: u32,
+    origin: Option<DataOriginEncoding>,
 }
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct DataOriginEncoding(String, bool);
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct PreviewEncoding {
     parent: String,
     host: String,
+    origin: Option<DataOriginEncoding>,
     stage: StageEncoding,
 }
 
@@ -104,6 +135,7 @@ pub(super) struct PreviewEncoding {
 enum StageEncoding {
     Active,
     Ending(List<u128>),
+    Clearing(List<u128>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -117,38 +149,62 @@ impl From<&PreviewSettings> for SettingsEncoding {
             is_public: settings.is_public,
             limit: settings.limit,
             idle_days: settings.idle_days,
+            origin: settings.origin.as_ref().map(Into::into),
         }
     }
 }
 
 impl SettingsEncoding {
     pub(super) fn into_settings(self) -> Result<PreviewSettings, CodecError> {
-        let Self { branches, domain, is_public, limit, idle_days } = self;
-        Ok(PreviewSettings { branches, domain: domain.parse()?, is_public, limit, idle_days })
+        let Self { branches, domain, is_public, limit, idle_days, origin } = self;
+        let domain = domain.parse()?;
+        let origin = origin.map(DataOriginEncoding::into_origin).transpose()?;
+        Ok(PreviewSettings { branches, domain, is_public, limit, idle_days, origin })
+    }
+}
+
+impl From<&DataOrigin> for DataOriginEncoding {
+    fn from(origin: &DataOrigin) -> Self {
+        Self(origin.project.to_string(), origin.includes_unmasked)
+    }
+}
+
+impl DataOriginEncoding {
+    pub(super) fn into_origin(self) -> Result<DataOrigin, CodecError> {
+        let Self(project, includes_unmasked) = self;
+        Ok(DataOrigin { project: project.parse()?, includes_unmasked })
     }
 }
 
 impl From<&Preview> for PreviewEncoding {
     fn from(preview: &Preview) -> Self {
-        let stage = match &preview.stage {
-            PreviewStage::Active => StageEncoding::Active,
-            PreviewStage::Ending(nodes) => {
-                StageEncoding::Ending(List(nodes.iter().map(|node| node.0).collect()))
-            }
-        };
-        Self { parent: preview.parent.to_string(), host: preview.host.to_string(), stage }
+        let ids = |nodes: &BTreeSet<NodeId>| List(nodes.iter().map(|node| node.0).collect());
+        Self {
+            parent: preview.parent.to_string(),
+            host: preview.host.to_string(),
+            origin: preview.origin.as_ref().map(Into::into),
+            stage: match &preview.stage {
+                PreviewStage::Active => StageEncoding::Active,
+                PreviewStage::Ending(nodes) => StageEncoding::Ending(ids(nodes)),
+                PreviewStage::Clearing(nodes) => StageEncoding::Clearing(ids(nodes)),
+            },
+        }
     }
 }
 
 impl PreviewEncoding {
     pub(super) fn into_preview(self) -> Result<Preview, CodecError> {
-        let stage = match self.stage {
-            StageEncoding::Active => PreviewStage::Active,
-            StageEncoding::Ending(List(nodes)) => {
-                PreviewStage::Ending(nodes.into_iter().map(NodeId).collect())
-            }
-        };
-        Ok(Preview { parent: self.parent.parse()?, host: self.host.parse()?, stage })
+        let nodes = |List(ids): List<u128>| ids.into_iter().map(NodeId).collect();
+        Ok(Preview {
+            parent: self.parent.parse()?,
+            host: self.host.parse()?,
+            origin: self.origin.map(DataOriginEncoding::into_origin).transpose()?,
+            stage: match self.stage {
+                StageEncoding::Active => PreviewStage::Active,
+                StageEncoding::Ending(ids) => PreviewStage::Ending(nodes(ids)),
+                StageEncoding::Clearing(ids) => PreviewStage::Clearing(nodes(ids)),
+            },
+        })
     }
 }
 

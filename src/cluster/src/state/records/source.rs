@@ -10,7 +10,9 @@ use fizz_model::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    preview::{Preview, PreviewEncoding, PreviewSettings, SettingsEncoding, SourceRole},
+    preview::{
+        Preview, PreviewEncoding, PreviewSettings, PreviewStage, SettingsEncoding, SourceRole,
+    },
     trust::TrustEncoding,
 };
 use crate::state::{
@@ -85,6 +87,12 @@ impl SourceRecord {
     #[must_use]
     pub fn preview(&self) -> Option<&Preview> {
         if let SourceRole::Preview(preview) = &self.role { Some(preview) } else { None }
+    }
+
+    /// Whether it is that of a preview whose data is being deleted for a new start.
+    #[must_use]
+    pub fn is_clearing(&self) -> bool {
+        self.preview().is_some_and(|preview| matches!(preview.stage, PreviewStage::Clearing(_)))
     }
 
     /// Whether it follows tags, and skips prereleases.

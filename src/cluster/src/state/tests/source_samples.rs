@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use fizz_model::{
-    ContentHash, NodeId, ProjectName, WallTime,
+    ContentHash, Millis, NodeId, ProjectName, WallTime,
     git::{GitRef, GitUrl},
 };
 
 use crate::state::{
-    Branch, BranchesRecord, Change, CrashLoop, FailedRolloutRecord, Failures, ImageCheckRecord,
-    KnownImage, PersonRecord, PollRecord, Preview, PreviewSettings, PreviewStage, RepositoryRecord,
+    Branch, BranchesRecord, Change, CrashLoop, DataOrigin, FailedRolloutRecord, Failures,
+    ImageCheckRecord, KnownImage, PersonRecord, PollRecord, Preview, PreviewCopyKey,
+    PreviewCopyRecord, PreviewCopyStage, PreviewSettings, PreviewStage, RepositoryRecord,
     RevisionKey, SecretPath, SourceRecord, SourceRole, SourceSecret, SourceStage,
     SourceStatusRecord, WatchRecord,
 };
@@ -105,30 +106,40 @@ pub(super) fn watch() -> Change {
     Change::Watch(key, Some(Arc::new(record)))
 }
 
-pub(super) fn previews() -> [Change; 5] {
+pub(super) fn previews() -> [Change; 6] {
     let [Change::Source(project, Some(source)), ..] = changes() else { panic!("no source") };
     let with_role = |role| {
         let source = SourceRecord { role, ..SourceRecord::clone(&source) };
         Change::Source(project.clone(), Some(Arc::new(source)))
     };
+    let origin = DataOrigin { project: "o".parse().unwrap(), includes_unmasked: true };
     let settings = PreviewSettings {
         branches: "*".into(),
         domain: "d".parse().unwrap(),
         is_public: true,
         limit: 3,
         idle_days: 4,
+        origin: Some(origin.clone()),
     };
     let stage = PreviewStage::Ending([NodeId(5)].into());
-    let preview = Preview { parent: "q".parse().unwrap(), host: "h".parse().unwrap(), stage };
+    let preview =
+        Preview { parent: "q".parse().unwrap(), host: "h".parse().unwrap(), origin: None, stage };
     let branch = Branch { commit: "c".into(), pushed: WallTime(6), is_dismissed: true };
     let branches = BranchesRecord { branches: [("b".into(), branch)].into() };
     let variable = SourceSecret::PreviewVariable(project.clone(), "V".into());
     let person = PersonRecord { name: "n".into(), expires: WallTime(7) };
+    let copy = PreviewCopyRecord {
+        requested: WallTime(8),
+        origin,
+        data: [("s".into(), "t".into())].into(),
+        stage: PreviewCopyStage::Done { taken: WallTime(9), paused: Millis(10) },
+    };
     [
         with_role(SourceRole::Parent(settings)),
         with_role(SourceRole::Preview(preview)),
         Change::Branches(project.clone(), Some(Arc::new(branches))),
         Change::Secret(SecretPath::Source(variable), None),
         Change::Person("l".parse().unwrap(), Some(Arc::new(person))),
+        Change::PreviewCopy(PreviewCopyKey { project, node: NodeId(11) }, Some(Arc::new(copy))),
     ]
 }

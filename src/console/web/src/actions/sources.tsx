@@ -99,6 +99,8 @@ export function followRepository(project: string, request: SetSource, form: Sour
     ...(previews ? ["--previews", previews.branches, "--preview-domain", previews.domain] : []),
     ...(previews ? ["--preview-limit", `${previews.limit}`, "--preview-days", `${previews.idle_days}`] : []),
     ...(previews?.public ? ["--public-previews"] : []),
+    ...(previews?.data ? ["--preview-data", previews.data] : []),
+    ...(previews?.unmasked ? ["--unmasked-previews"] : []),
   ];
   return {
     verb: "Deploy",

@@ -17,6 +17,7 @@ mod hooks;
 mod image_audit;
 mod launch;
 mod login;
+mod masks;
 mod network_volumes;
 mod pinned_image;
 mod pull;
@@ -38,6 +39,7 @@ use fizz_runtime::{KeyedLocks, Runtime, RuntimeError};
 
 pub(crate) use image_audit::ImageAudit;
 pub(crate) use login::Logins;
+pub(crate) use masks::mask_owner;
 
 use super::{
     container_inspector::ContainerInspector, oci_hook::OciHookServer, pull_times::PullTimes,

@@ -1,13 +1,9 @@
 //! Verifies a backup by restoring it into a directory of the daemon, and reading all of it.
 
 use fizz_storage::restic::Restic;
-use nix::sys::statvfs::statvfs;
 
 use super::{context::Context, error::BackupError, restore::remove_staging};
-use crate::persistence::disk;
-
-/// One in this many bytes of the file system stay free, so that no service finds its disk full.
-const RESERVE_DIVISOR: u64 = 10;
+use crate::{host::file_systems::spare_bytes, persistence::disk};
 
 /// Verifies a snapshot whose files have this size. Returns a warning if it could only be read, and not restored.
 pub(super) async fn verify(
@@ -20,10 +16,7 @@ pub(super) async fn verify(
     remove_staging(directory).await;
     disk::make_directory(directory, 0o700)?;
     let verified = async {
-        let space = statvfs(directory).map_err(std::io::Error::from);
-        let space = space.map_err(BackupError::io("measure", directory))?;
-        let spare = space.blocks_available().saturating_sub(space.blocks() / RESERVE_DIVISOR);
-        if bytes <= spare.saturating_mul(space.fragment_size()) {
+        if bytes <= spare_bytes(directory).map_err(BackupError::io("measure", directory))? {
             restic.restore(snapshot, directory).await?;
             return Ok(None);
         }

@@ -5,7 +5,10 @@
 //! from the latest view.
 
 mod outgoing;
+mod previews;
+mod staging;
 mod standby;
+mod transfer;
 mod undo;
 
 use std::{
@@ -26,6 +29,8 @@ use crate::{
     clock::Clock, containers::pauses::Pauses, data::data_watcher::DataWatcher, duty::Duty,
     members::Peers, node_handle::NodeHandle, services::Services,
 };
+pub(crate) use previews::PreviewCopies;
+use transfer::Transfer;
 
 /// The limits on concurrent pre-copies (rsync runs while the services still write) and on concurrent cleanups. Two
 /// steps of a move have no limit, as stopped services wait for them: the last rsync pass, and the installation, which
@@ -174,7 +179,7 @@ impl VolumeManager {
                 Some(copied.map(|()| self.clock.now().wall))
             }
             VolumeAction::LastPass { to, .. } => {
-                unlisted.run_until_cancelled(self.last_pass(task, to)).await
+                unlisted.run_until_cancelled(self.last_pass(Transfer::to_node(task, to))).await
             }
             VolumeAction::Refresh { to, previous, every, ref services, cutoff, deployments } => {
                 let refresh = Refresh { task, to, previous, every, services, cutoff, deployments };

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use fizz_io::lock;
-use fizz_model::{Millis, NodeId, RuntimeId, RuntimeState, ServiceKey, WallTime};
-use fizz_node::{VolumeRequest, VolumeTask};
+use fizz_model::{Millis, MonotonicTime, RuntimeId, RuntimeState, WallTime};
+use fizz_node::{VolumeRequest, sources::DataWriter};
 use futures_util::future::OptionFuture;
 use tokio::{
     sync::OwnedMutexGuard,
@@ -14,7 +14,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{Refresh, VolumeManager};
+use super::{Refresh, VolumeManager, transfer::Transfer};
 use crate::{
     containers::{paused_pass::PausedPass, pauses::wait_for_turn},
     data::volume_pass::PassKind,
@@ -37,6 +37,14 @@ enum LastPass {
     Disturbed,
 }
 
+/// A copy with the data of one moment.
+pub(super) struct ConsistentCopy {
+    /// That moment.
+    pub(super) taken: WallTime,
+    /// For how long containers were paused for it.
+    pub(super) paused: Millis,
+}
+
 impl VolumeManager {
     /// Makes a new copy once it is due, and returns its time. `None` if `unlisted` is cancelled: the node no longer
     /// wants the task.
@@ -46,26 +54,33 @@ impl VolumeManager {
         unlisted: &CancellationToken,
     ) -> Option<Result<WallTime, String>> {
         unlisted.run_until_cancelled(self.wait_until_due(refresh)).await?;
-        self.copy_consistently(refresh.task, refresh.to, refresh.services, unlisted).await
+        let transfer = Transfer::to_node(refresh.task, refresh.to);
+        let writers = DataWriter::all_of(refresh.services);
+        let copied = self.copy_consistently(transfer, &writers, unlisted).await?;
+        Some(copied.map(|copy| copy.taken))
     }
 
-    /// Makes a copy with the data of one moment, and returns that moment. `None` if `unlisted` is cancelled.
+    /// Makes a copy with the data of one moment. `None` if `unlisted` is cancelled.
     pub(super) async fn copy_consistently(
         &self,
-        task: &VolumeTask,
-        to: NodeId,
-        services: &[ServiceKey],
+        transfer: Transfer<'_>,
+        writers: &[DataWriter],
         unlisted: &CancellationToken,
-    ) -> Option<Result<WallTime, String>> {
+    ) -> Option<Result<ConsistentCopy, String>> {
+        let mut paused = Millis(0);
         for _ in 0..ATTEMPTS_MAX {
-            let _guard = match unlisted.run_until_cancelled(self.prepare_pause(task, to)).await? {
+            let _guard = match unlisted.run_until_cancelled(self.prepare_pause(transfer)).await? {
                 Ok(guard) => guard,
                 Err(why) => return Some(Err(why)),
             };
-            let copied = self.copy_while_paused(task, to, services, unlisted).await;
+            let mut pause = None;
+            let copied = self.copy_while_paused(transfer, writers, &mut pause, unlisted).await;
             self.unpause().await;
+            if let Some(began) = pause {
+                paused = paused + (self.clock.now().monotonic - began);
+            }
             match copied.transpose()? {
-                Ok(LastPass::Complete(time)) => return Some(Ok(time)),
+                Ok(LastPass::Complete(taken)) => return Some(Ok(ConsistentCopy { taken, paused })),
                 Ok(LastPass::Disturbed) => {}
                 Err(why) => return Some(Err(why)),
             }
@@ -74,15 +89,11 @@ impl VolumeManager {
     }
 
     /// Copies the changes while the containers run, and then waits for the turn to pause them.
-    async fn prepare_pause(
-        &self,
-        task: &VolumeTask,
-        to: NodeId,
-    ) -> Result<OwnedMutexGuard<()>, String> {
+    async fn prepare_pause(&self, transfer: Transfer<'_>) -> Result<OwnedMutexGuard<()>, String> {
         // An update waits for its snapshot, so that does not wait for copies to other nodes.
-        let is_remote = to != self.node.view().me;
-        let _permit = OptionFuture::from(is_remote.then(|| self.copy_permits.acquire())).await;
-        let duration = self.precopy(task, to, PassKind::Changes).await?;
+        let _permit =
+            OptionFuture::from(transfer.peer().map(|_| self.copy_permits.acquire())).await;
+        let duration = self.precopy(transfer, PassKind::Changes).await?;
         if duration > PAUSE_MAX {
             return Err(format!(
                 "a copy pass takes {duration}, but containers can be paused for at most {PAUSE_MAX}"
@@ -143,29 +154,32 @@ impl VolumeManager {
         Ok(is_verified)
     }
 
+    /// `pause` is set to the time at which containers were paused, if any were.
     async fn copy_while_paused(
         &self,
-        task: &VolumeTask,
-        to: NodeId,
-        services: &[ServiceKey],
+        transfer: Transfer<'_>,
+        writers: &[DataWriter],
+        pause: &mut Option<MonotonicTime>,
         unlisted: &CancellationToken,
     ) -> Result<Option<LastPass>, String> {
         let is_running = |(_, state): &(RuntimeId, RuntimeState)| {
             matches!(state, RuntimeState::Running { paused: false, .. })
         };
-        let running = self.states_of(services).await?.into_iter().filter(is_running);
+        let running = self.states_of(writers).await?.into_iter().filter(is_running);
         let running: Vec<RuntimeId> = running.map(|(id, _)| id).collect();
         match unlisted.run_until_cancelled(wait_for_turn(&self.node, &running)).await {
             Some(turn) => turn?,
             None => return Ok(None),
         }
+        let sources = self.open_sources(transfer.volumes).await?;
         let pass = PausedPass::begin(PAUSE_MAX);
+        *pause = (!running.is_empty()).then(|| self.clock.now().monotonic);
         self.pauses.pause(&running).await.map_err(|error| error.to_string())?;
         let copy = async {
-            let before = self.states_of(services).await?;
-            let copied = self.last_pass_reporting(task, to, &pass.progress).await;
+            let before = self.states_of(writers).await?;
+            let copied = self.last_pass_over(transfer, &sources, &pass.progress).await;
             // A pass may fail because of the container's writes.
-            if before.iter().any(is_running) || self.states_of(services).await? != before {
+            if before.iter().any(is_running) || self.states_of(writers).await? != before {
                 return Ok(LastPass::Disturbed);
             }
             copied.map(LastPass::Complete)
@@ -173,21 +187,20 @@ impl VolumeManager {
         match pass.watch(unlisted.run_until_cancelled(copy)).await {
             Ok(copied) => copied.transpose(),
             Err(overrun) => {
-                Err(format!("the copy to {} failed: {overrun}", self.node.view().name_of(to)))
+                let to = self.node.view().name_of(self.receiver(transfer));
+                Err(format!("the copy to {to} failed: {overrun}"))
             }
         }
     }
 
-    /// The containers of these services in the runtime, with their states.
+    /// The writers' containers in the runtime, with their states.
     async fn states_of(
         &self,
-        services: &[ServiceKey],
+        writers: &[DataWriter],
     ) -> Result<Vec<(RuntimeId, RuntimeState)>, String> {
         let listed = self.runtime.list_containers(self.node.view().me).await;
         let mut containers = listed.map_err(|error| error.to_string())?;
-        containers.retain(|c| {
-            services.iter().any(|key| key.project == c.project && key.service == c.service)
-        });
+        containers.retain(|container| writers.iter().any(|writer| writer.includes(container)));
         containers.sort_by(|a, b| a.runtime_id.cmp(&b.runtime_id));
         Ok(containers
             .into_iter()

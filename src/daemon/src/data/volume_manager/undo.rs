@@ -5,20 +5,16 @@ use std::collections::BTreeMap;
 
 use fizz_cluster::state::DataKind;
 use fizz_model::{ServiceKey, WallTime};
-use fizz_node::{NodeView, VolumeRequest, VolumeTask, leftover_data_name};
+use fizz_node::{NodeView, VolumeRequest, VolumeTask, leftover_data_name, sources::DataWriter};
 use fizz_runtime::labels;
-use fizz_storage::{LockedVolume, rsync::Outcome};
+use fizz_storage::LockedVolume;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::VolumeManager;
-use crate::{
-    data::volume_pass::{self, LargeFiles, Pass},
-    members::{OutgoingPass, Source},
+use super::{
+    VolumeManager,
+    transfer::{Destination, Transfer},
 };
-
-/// The buffer between the two sides of a pass.
-const PIPE_BYTES: usize = 256 * 1024;
 
 impl VolumeManager {
     /// Copies the volumes of a task to their names with this time, and returns the moment whose data the copies have.
@@ -50,7 +46,7 @@ impl VolumeManager {
         let here = self.peers.prefix_with_node_name(me);
         let is_of_task = |name: &str, _: &_| task.group.iter().any(|volume| volume == name);
         self.data.verify(is_of_task).await?;
-        for source in self.open_sources(task).await? {
+        for source in self.open_sources(&task.volumes_with_files).await? {
             let copy = self.volumes.lock(&leftover_data_name(&source.volume, time)).await;
             // An interrupted attempt may have put some copies in place, and all must be of one moment. They are kept,
             // as a restore in the same second would have left data of the same name.
@@ -60,49 +56,18 @@ impl VolumeManager {
             let facts = source.facts.for_earlier_copy();
             copy.seed_with_reflinks(source.tree.root(), &facts).await.map_err(&here)?;
         }
-        let Some(copied) = self.copy_consistently(task, me, services, unlisted).await else {
+        let transfer = Transfer::new(&task.volumes_with_files, Destination::Snapshot(time));
+        let writers = DataWriter::all_of(services);
+        let Some(copied) = self.copy_consistently(transfer, &writers, unlisted).await else {
             return Ok(None);
         };
-        let taken = copied?;
+        let taken = copied?.taken;
         self.data.verify(is_of_task).await?;
         for name in &task.volumes_with_files {
             let copy = self.volumes.lock(&leftover_data_name(name, time)).await;
             copy.install(taken).await.map_err(&here)?;
         }
         Ok(Some(taken))
-    }
-
-    /// Runs a pass from a volume to its snapshot of this time.
-    pub(super) async fn send_beside(
-        &self,
-        source: &Source,
-        time: WallTime,
-        outgoing: &OutgoingPass<'_>,
-    ) -> Result<Outcome, String> {
-        let pass = Pass {
-            facts: source.facts.for_earlier_copy(),
-            began_ms: outgoing.began.0,
-            kind: outgoing.kind,
-            standby_copy_ms: None,
-        };
-        let programs = &self.peers.rsync_programs();
-        let copy = self.volumes.lock(&leftover_data_name(&source.volume, time)).await;
-        let (near, mut far) = tokio::io::duplex(PIPE_BYTES);
-        let mut near = outgoing.counted(near);
-        let sender = volume_pass::Sender {
-            programs,
-            tree: &source.tree,
-            pass: &pass,
-            sent_bytes: outgoing.sent_bytes,
-        };
-        // Each side closes its end when it is done. The sender also learns why the receiver has failed.
-        let received = pass.clone();
-        let send = async move { sender.send(&mut near, LargeFiles::Patch).await };
-        let receive = async move {
-            volume_pass::receive(&mut far, programs, &copy, received, LargeFiles::Patch).await
-        };
-        let (sent, _) = tokio::join!(send, receive);
-        sent.map_err(|error| self.peers.describe_error(outgoing.to, error))
     }
 
     /// Removes the snapshots of this time.

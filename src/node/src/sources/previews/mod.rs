@@ -1,13 +1,19 @@
 //! Previews: a project for each branch that matches the pattern of a source, its *parent* (`docs/protocol/previews.md`).
 
 mod branches;
+mod data;
 mod names;
 mod steps;
 
-use fizz_cluster::state::{ClusterState, Preview, PreviewSettings, SourceRecord};
-use fizz_model::{HostName, ProjectName, ProjectPattern, ProjectSelector, git::GitRef};
+use fizz_cluster::state::{ClusterState, Preview, PreviewSettings, PreviewStage, SourceRecord};
+use fizz_model::{
+    HostName, ProjectName, ProjectPattern, ProjectSelector,
+    git::{GitRef, matches},
+};
 
 pub(super) use branches::{dismiss, next_branches};
+pub use data::{CopyObstacle, CopyPart, CopyState, CopyWork, DataWriter, MaskRun};
+pub(super) use data::{finish_copy, forget_copies, request_copy};
 pub use steps::{BranchPreview, Inactivity};
 
 use super::Provenance;
@@ -50,6 +56,28 @@ pub fn branch_of(source: &SourceRecord) -> &str {
         Some((_, GitRef::Branch(name))) => name,
         Some((_, GitRef::DefaultBranch | GitRef::Tags(_) | GitRef::Releases(_))) | None => "",
     }
+}
+
+/// Whether a parent with this source keeps a preview, as far as its settings decide that.
+fn keeps(parent: &SourceRecord, preview: &SourceRecord) -> bool {
+    let url = |source: &SourceRecord| source.git.as_ref().map(|(url, _)| url.clone());
+    url(parent) == url(preview)
+        && parent.preview_settings().is_some_and(|it| matches(&it.branches, branch_of(preview)))
+}
+
+/// The branches whose previews would be removed with their data if a project got this source.
+#[must_use]
+pub fn previews_ended_by<'a>(
+    state: &'a ClusterState,
+    parent: &ProjectName,
+    source: &SourceRecord,
+) -> Vec<&'a str> {
+    let ended = previews(state).filter(|(_, own, preview)| {
+        preview.parent == *parent
+            && !matches!(preview.stage, PreviewStage::Ending(_))
+            && !keeps(source, own)
+    });
+    ended.map(|(_, own, _)| branch_of(own)).collect()
 }
 
 /// Whether access to some projects reaches a preview. A prefix that leaves out the parent, as `shop-*` does `shop`, does

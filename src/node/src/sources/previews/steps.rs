@@ -10,7 +10,7 @@ use fizz_model::{
     git::{GitRef, default_folder, matches},
 };
 
-use super::{branch_of, names, preview_settings, previews};
+use super::{branch_of, keeps, names, preview_settings, previews};
 use crate::{BaseView, request::source::PreviewStep};
 
 /// The most previews of all parents together.
@@ -111,14 +111,14 @@ impl BaseView {
         all
     }
 
-    /// The ended previews of which this node has yet to remove what is left on it.
+    /// The previews that have ended or are refreshed, of which this node has yet to remove what is left on it.
     #[doc(hidden)]
     pub fn previews_to_clean(&self) -> impl Iterator<Item = &ProjectName> {
         let state = &self.state;
         let is_synced = self.cluster.as_ref().is_none_or(|cluster| cluster.ready);
         let ended = previews(state).filter(move |(name, _, preview)| {
             is_synced
-                && matches!(&preview.stage, PreviewStage::Ending(done) if !done.contains(&self.me))
+                && preview.stage.cleaned_nodes().is_some_and(|done| !done.contains(&self.me))
                 && state.deployments().get(name).is_none()
                 && state.containers_in(name).all(|container| container.node != self.me)
         });
@@ -143,16 +143,29 @@ impl<'a> Planner<'a> {
         let state = &self.view.state;
         let name = branch_of(source);
         let branch = state.branches().get(self.parent).and_then(|it| it.branches.get(name));
-        let (inactivity, step) = match &preview.stage {
-            PreviewStage::Active => match self.desired_source(name) {
-                Some(desired) if desired.git == source.git && !self.has_ended(source, branch) => {
-                    let SourceRecord { is_paused, revision, forced, .. } = *source;
-                    let updated = SourceRecord { is_paused, revision, forced, ..desired };
-                    (None, (updated != *source).then(|| PreviewStep::Write(Box::new(updated))))
-                }
-                Some(_) | None => (Some(Inactivity::Removing(vec![])), Some(PreviewStep::End)),
-            },
-            PreviewStage::Ending(done) => {
+        let is_kept = state.sources().get(self.parent).is_some_and(|it| keeps(it, source))
+            && !self.has_ended(source, branch);
+        let desired = self.desired_source(name).filter(|_| is_kept);
+        let (inactivity, step) = match (&preview.stage, desired) {
+            (PreviewStage::Active, Some(desired)) => {
+                let SourceRecord { is_paused, revision, forced, .. } = *source;
+                let updated = SourceRecord { is_paused, revision, forced, ..desired };
+                (None, (updated != *source).then(|| PreviewStep::Write(Box::new(updated))))
+            }
+            (PreviewStage::Clearing(done), Some(desired)) => {
+                let step = match state.deployments().get(project) {
+                    // An attempt was in progress when the refresh began.
+                    Some(deployment) => deployment.removal.is_none().then_some(PreviewStep::Clear),
+                    None => self
+                        .are_unreachable(&self.pending_nodes(done))
+                        .then(|| PreviewStep::Write(Box::new(desired))),
+                };
+                (None, step)
+            }
+            (PreviewStage::Active | PreviewStage::Clearing(_), None) => {
+                (Some(Inactivity::Removing(vec![])), Some(PreviewStep::End))
+            }
+            (PreviewStage::Ending(done), _) => {
                 let pending = self.pending_nodes(done);
                 let step = match state.deployments().get(project) {
                     // An attempt was in progress when the preview ended.
@@ -196,6 +209,7 @@ impl<'a> Planner<'a> {
         let preview = Preview {
             parent: self.parent.clone(),
             host: names::host(self.parent, branch, &settings.domain)?,
+            origin: settings.origin.clone(),
             stage: PreviewStage::Active,
         };
         Some(SourceRecord {
@@ -264,7 +278,11 @@ impl<'a> Planner<'a> {
         let pending = self.pending_nodes(done);
         state.deployments().get(project).is_none()
             && !pending.is_empty()
-            && pending.into_iter().all(|node| self.view.unreachable_state(node).is_some())
+            && self.are_unreachable(&pending)
+    }
+
+    fn are_unreachable(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        nodes.iter().all(|node| self.view.unreachable_state(*node).is_some())
     }
 
     /// A preview is removed with all its data, so it never takes over what has its name.

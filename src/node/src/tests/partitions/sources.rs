@@ -38,7 +38,11 @@ fn set_source() -> Request {
         approved: None,
         role: fizz_cluster::state::SourceRole::Plain,
     };
-    request(SourceRequest::Set { source, repository: None, file: Some(sealed("services: {}")) })
+    request(SourceRequest::Set {
+        source: Box::new(source),
+        repository: None,
+        file: Some(sealed("services: {}")),
+    })
 }
 
 fn cluster(nodes: usize) -> Cluster {

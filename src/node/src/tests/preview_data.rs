@@ -1,0 +1,172 @@
+//! Which data a preview gets, and what its masks can reach. No daemon makes the copies here.
+
+use std::assert_matches;
+
+use fizz_cluster::state::{DataOrigin, PreviewCopyStage};
+use fizz_model::{
+    Millis, ProjectName, Slot, WallTime,
+    spec::{MountKind, NetworkMode},
+};
+use serde_json::{Value, json};
+
+use super::{
+    harness::Harness,
+    previews::{first_preview, poll, send, settle, with_settings},
+};
+use crate::{
+    Request,
+    sources::{CopyObstacle, CopyState, SourceRequest},
+};
+
+const DONE: PreviewCopyStage = PreviewCopyStage::Done { taken: WallTime(1), paused: Millis(0) };
+
+fn volume(key: &str) -> Value {
+    json!({"type": "volume", "source": key, "target": format!("/{key}")})
+}
+
+fn bind(path: &str, read_only: bool) -> Value {
+    json!({"type": "bind", "source": path, "target": path, "read_only": read_only})
+}
+
+fn deploy(harness: &mut Harness, mask: Option<Value>) {
+    let mounts = json!([
+        volume("data"),
+        volume("cache"),
+        bind("/srv/shop/files", false),
+        bind("/srv/shop/files/inner", false),
+        bind("/srv/elsewhere", false),
+        bind("/srv/shop/mask.sql", true),
+    ]);
+    let mut db = json!({"image": "db", "volumes": mounts, "pid": "host", "privileged": true});
+    db["deploy"] = json!({"replicas": 2});
+    if let Some(mask) = mask {
+        db["x-fizz"] = json!({"mask": mask});
+    }
+    let services = json!({"db": db, "web": {"image": "web", "volumes": [volume("uploads")]}});
+    let deployed = harness.deploy(services, |request| {
+        request.working_dir = "/srv/shop".to_owned();
+        request.model["volumes"] = json!({
+            "data": {"name": "shop_data", "x-fizz": {"sharing": "per_replica"}},
+            "cache": {"name": "shop_cache", "x-fizz": {"disposable": true}},
+            "uploads": {"name": "shop_uploads"},
+        });
+    });
+    deployed.unwrap();
+    harness.advance(2_000);
+    harness.fill_data();
+}
+
+/// A deployed origin, and a preview that has no copy yet.
+fn with_origin(includes_unmasked: bool, mask: Option<Value>) -> (Harness, ProjectName) {
+    let origin = DataOrigin { project: "shop".parse().unwrap(), includes_unmasked };
+    let mut harness = with_settings(10, Some(origin));
+    deploy(&mut harness, mask);
+    poll(&mut harness, "main=1 a=2");
+    let preview = first_preview(&harness);
+    (harness, preview)
+}
+
+/// Requests a copy, and returns the time of that request.
+fn request_copy(harness: &mut Harness, preview: &ProjectName) -> WallTime {
+    let now = harness.now().wall;
+    let parts = harness.view().plan_copy(preview, now).unwrap();
+    send(harness, preview.clone(), SourceRequest::Copy(parts));
+    now
+}
+
+fn copied(harness: &Harness, preview: &ProjectName) -> Vec<String> {
+    let parts = harness.view().copy_work(preview).unwrap().parts.into_iter();
+    let lines = parts.map(|part| format!("{} to {}", part.source, part.target));
+    lines.map(|line| line.replace(preview.as_str(), "PREVIEW")).collect()
+}
+
+#[test]
+fn only_data_that_a_mask_covers_is_copied_unless_the_source_says_otherwise() {
+    let masked = ["/srv/shop/files to /srv/fizz/PREVIEW/files", "shop_data-1 to PREVIEW_data-1"];
+    let (mut harness, preview) = with_origin(false, Some(json!("none")));
+    request_copy(&mut harness, &preview);
+    assert_eq!(copied(&harness, &preview), masked);
+    let writers = harness.view().copy_work(&preview).unwrap().writers;
+    assert_eq!(Vec::from_iter(writers.iter().map(|it| it.replica)), [None, Some(Slot(1))]);
+    let left_out = harness.view().data_left_out(&preview);
+    assert_matches!(&left_out[..], [path, volume] if path.contains("/srv/elsewhere") && volume.contains("shop_uploads"));
+
+    let (mut harness, preview) = with_origin(true, None);
+    request_copy(&mut harness, &preview);
+    assert_eq!(
+        copied(&harness, &preview),
+        [&masked[..], &["shop_uploads to PREVIEW_uploads"]].concat()
+    );
+}
+
+#[test]
+fn a_copy_ends_when_its_mask_is_removed() {
+    let (mut harness, preview) = with_origin(false, Some(json!({"command": "mask"})));
+    request_copy(&mut harness, &preview);
+    deploy(&mut harness, None);
+    assert!(harness.view().copy_work(&preview).is_err());
+    assert_matches!(
+        harness.view().plan_copy(&preview, WallTime(1)),
+        Err(CopyObstacle::Permanent(_))
+    );
+}
+
+#[test]
+fn data_that_is_lost_is_not_taken_for_none() {
+    let (mut harness, preview) = with_origin(true, None);
+    harness.report_data(&fizz_cluster::state::DataFinding::Missing);
+    assert_matches!(
+        harness.view().plan_copy(&preview, WallTime(1)),
+        Err(CopyObstacle::Temporary(_))
+    );
+}
+
+#[test]
+fn a_mask_can_write_only_to_the_copy() {
+    let (harness, _) = with_origin(false, Some(json!({"command": "mask"})));
+    let copies = [("shop_data-1", "copy"), ("/srv/shop/files", "/copy")];
+    let copies = copies.map(|(data, copy)| (data.to_owned(), copy.to_owned())).into();
+    let runs = harness.view().mask_runs(&"shop".parse().unwrap(), &copies).unwrap();
+    let [run] = &runs[..] else { panic!("{runs:?}") };
+    let spec = &run.launch.spec;
+    let sources = spec.mounts.iter().map(|mount| {
+        if let MountKind::Bind(bind) = &mount.kind {
+            (bind.source.as_str(), mount.read_only)
+        } else {
+            let volume = &run.launch.project.volumes[mount.target.trim_start_matches('/')];
+            (volume.name.as_str(), mount.read_only)
+        }
+    });
+    let expected =
+        [("copy", false), ("/copy", false), ("/copy/inner", false), ("/srv/shop/mask.sql", true)];
+    assert_eq!(Vec::from_iter(sources), expected);
+    assert_eq!(
+        (&spec.network, &spec.security.pid, spec.security.privileged),
+        (&NetworkMode::None, &None, false)
+    );
+}
+
+#[test]
+fn a_copy_counts_only_for_its_own_request_and_until_a_refresh() {
+    let (mut harness, preview) = with_origin(true, None);
+    assert_eq!(harness.view().copy_state(&preview), CopyState::Missing);
+    let first = request_copy(&mut harness, &preview);
+    send(
+        &mut harness,
+        preview.clone(),
+        SourceRequest::Copied(first, PreviewCopyStage::Failed("no".into())),
+    );
+    assert_eq!(harness.view().copy_state(&preview), CopyState::Failed("no"));
+
+    harness.advance(1_000);
+    let second = request_copy(&mut harness, &preview);
+    let outdated = Box::new(SourceRequest::Copied(first, DONE));
+    assert!(harness.request(Request::Source(preview.clone(), outdated)).is_err());
+    assert_eq!(harness.view().copy_state(&preview), CopyState::Pending);
+    send(&mut harness, preview.clone(), SourceRequest::Copied(second, DONE));
+    assert_eq!(harness.view().copy_state(&preview), CopyState::Done);
+
+    send(&mut harness, preview.clone(), SourceRequest::Refresh);
+    assert_eq!(settle(&mut harness, 0), "a");
+    assert_eq!(harness.view().copy_state(&preview), CopyState::Missing);
+}
