@@ -13,19 +13,12 @@ import time
 from pathlib import Path
 
 from service_lab import ServiceLab, report_figure, running_lab, wait_until
+# This module is in the folder that the one above adds to the path.
+from bind import prepare_name_server
 
 GOAL_SECONDS = 10.0
 NODES = 3
 HOST = "www.bench.test"
-ZONE = "$TTL 60\n@ SOA ns admin 1 60 60 60 1\n@ NS ns\nns A 127.0.0.1\n"
-CONFIG = """
-include "key";
-controls {};
-options { pid-file none; session-keyfile none; recursion no; dnssec-validation no; notify no; };
-zone bench.test {
-    type primary; file "zone"; allow-transfer { key fizz; }; update-policy { grant fizz zonesub A AAAA TXT; };
-};
-"""
 
 
 def addresses(lab: ServiceLab, server: str) -> list[str]:
@@ -51,11 +44,7 @@ def main() -> None:
     with running_lab("bench-dns", NODES + 1, args.fizz) as lab:
         *nodes, server = sorted(lab.names)
         lab.output(server, args.fizz.resolve(), "leave")
-        (lab.dir / "named.conf").write_text(CONFIG)
-        (lab.dir / "zone").write_text(ZONE)
-        # AppArmor's profile for the installed path would keep the server from reading this directory.
-        named = 'cp "$(command -v named)" . && setsid -f ./named -g -n 1 -c named.conf </dev/null >named.log 2>&1'
-        lab.output(server, "sh", "-c", f"cd {lab.dir} && tsig-keygen fizz >key && {named}")
+        lab.output(server, "sh", "-c", prepare_name_server(lab.dir, "bench.test", "127.0.0.1"))
         route = {"http": [{"host": HOST, "tls": "off"}]}
         lab.deploy({"deploy": {"mode": "global"}, "expose": [80], "stop_signal": "SIGKILL", "x-fizz": route})
         add = ("dns", "provider", "add", "bench.test", lab.dir / "key", "--type", "rfc2136", "--private", "--server")

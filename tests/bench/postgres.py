@@ -20,6 +20,7 @@ from service_lab import ServiceLab, run, wait_until
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"))
 VOLUME = "bank_data"
+WITH_STANDBY = {"x-fizz": {"standby": {"every": "1h"}}}
 SERVE = """
 as_nobody='/bin/setpriv --reuid=65534 --regid=65534 --clear-groups'
 if [ ! -e $$PGDATA ]; then
@@ -106,18 +107,19 @@ def measure_moves(lab: ServiceLab, count: int) -> None:
     measure_gaps(lab, count, "a move", lambda owner: lab.must("volume", "mv", VOLUME, "b" if owner == "a" else "a"))
 
 
-def measure_drains(lab: ServiceLab, count: int) -> None:
-    def wait_for_copy() -> None:
-        wait_until("a standby copy is ready", lambda: bool(owner_of_volume(lab)["standby"]["copies_ms"]))
+def wait_for_standby_copy(lab: ServiceLab) -> None:
+    wait_until("a standby copy is ready", lambda: bool(owner_of_volume(lab)["standby"]["copies_ms"]))
 
+
+def measure_drains(lab: ServiceLab, count: int) -> None:
     def drain(owner: str) -> None:
-        wait_for_copy()
+        wait_for_standby_copy(lab)
         # On the node of the client, which stays, it exits with 3.
         result = lab.attempt("drain", owner)
         assert f"Moved {VOLUME}" in result.stderr, result.stderr
         lab.must("uncordon", owner)
 
-    wait_for_copy()
+    wait_for_standby_copy(lab)
     measure_gaps(lab, count, "a drain", drain)
 
 
@@ -174,7 +176,7 @@ def main() -> None:
     args = parser.parse_args()
     nodes, measure, volume = {
         "moves": (2, measure_moves, {}),
-        "drains": (3, measure_drains, {"x-fizz": {"standby": {"every": "1h"}}}),
+        "drains": (3, measure_drains, WITH_STANDBY),
         "backups": (1, measure_backups, {}),
     }[args.part]
     lab = ServiceLab(f"bench-pg-{args.part}", nodes, args.fizz, args.fizz)

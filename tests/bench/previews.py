@@ -15,6 +15,8 @@ import time
 from pathlib import Path
 
 from service_lab import PROJECT, Clients, ServiceLab, report_figure, run, running_lab, wait_until
+# This module is in the folder that the one above adds to the path.
+from bind import prepare_name_server
 
 NODES = 3
 ANSWER_GOAL_SECONDS = 10.0
@@ -34,7 +36,7 @@ def git(lab: ServiceLab, *words: str) -> str:
     return run(["git", "-C", lab.dir / "shop.git", "-c", "user.name=Ann", "-c", "user.email=ann@bench.test", *words]).strip()
 
 
-def set_up(lab: ServiceLab) -> None:
+def set_up(lab: ServiceLab, *further_options: str) -> None:
     run(["git", "init", "--initial-branch=main", lab.dir / "shop.git"])
     web = {
         "image": "busy:1",
@@ -58,7 +60,19 @@ def set_up(lab: ServiceLab) -> None:
     run(["openssl", *request, "-keyout", key, "-out", certificate])
     lab.must("cert", "add", certificate, key, "--authority", "test")
     options = ("--previews", "feature/*", "--preview-domain", "preview.test", "--public-previews", "--preview-limit", BATCH)
+    options += further_options
     wait_until("the project runs", lambda: lab.attempt("-p", PROJECT, "git", "add", URL, *options).returncode == 0)
+
+
+def publish_records(lab: ServiceLab) -> None:
+    """Starts BIND on node a, as the provider of the previews' zone."""
+    lab.output("a", "sh", "-c", prepare_name_server(lab.dir, "preview.test", "127.0.0.1"))
+    add = ("dns", "provider", "add", "preview.test", lab.dir / "key", "--type", "rfc2136", "--private", "--server")
+    wait_until("BIND accepts the key", lambda: lab.attempt(*add, lab.address("a")).returncode == 0)
+
+
+def zone(lab: ServiceLab) -> str:
+    return lab.output("a", "dig", "-k", lab.dir / "key", "@127.0.0.1", "preview.test", "AXFR")
 
 
 def serve(lab: ServiceLab, node: str) -> None:
@@ -109,6 +123,7 @@ def cycle(lab: ServiceLab, numbers: range) -> float:
 def cycle_with_dead_node(lab: ServiceLab, numbers: range) -> None:
     push(lab, numbers)
     wait_for_answers(lab, len(numbers))
+    wait_until("the zone has their hosts", lambda: "feature" in zone(lab))
     lab.power_off("c")
     delete(lab, numbers)
     wait_until("only c is left", lambda: all(it["inactive"] == "being removed from c" for it in previews(lab)))
@@ -122,6 +137,7 @@ def main() -> None:
     parser.add_argument("fizz", type=Path)
     with running_lab("bench-previews", NODES, parser.parse_args().fizz) as lab:
         set_up(lab)
+        publish_records(lab)
         rounds = [cycle(lab, range(number, number + 1)) for number in range(ROUNDS)]
         figure = f"a preview answers within {max(rounds):.1f} s of its push, median {statistics.median(rounds):.1f} s"
         report_figure(figure, f"{ANSWER_GOAL_SECONDS} s", max(rounds) <= ANSWER_GOAL_SECONDS)
@@ -139,6 +155,9 @@ def main() -> None:
         listings = "\n".join(lab.output(node, "sh", "-c", LISTINGS) for node in lab.names)
         left = [line for line in listings.splitlines() if "feature" in line]
         report_figure(f"{len(left)} things are left of {TOTAL} previews {left[:5]}", "0", not left)
+        removed = time.monotonic()
+        wait_until("their DNS records are deleted", lambda: "feature" not in zone(lab))
+        print(f"the last DNS record is deleted {time.monotonic() - removed:.0f} s after its preview")
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ from pathlib import Path
 from programs import execute
 
 PACKAGES = {
+    "gitea": "gitea",
     "postgresql-17": "postgresql=17",
     "postgresql-18": "postgresql=18",
     "python-3.13": "python=3.13",

@@ -12,7 +12,7 @@ from lab import execute
 from machines import Machines
 
 PROGRAMS = Path(__file__).parent / "programs"
-POSTGRES_PROGRAMS = "bin/initdb bin/pg_dump bin/pg_dumpall bin/pg_isready bin/postgres bin/psql".split()
+POSTGRES_PROGRAMS = "initdb pg_ctl pg_dump pg_dumpall pg_isready pg_resetwal postgres psql".split()
 POSTGRES_MODULES = "lib/plpgsql.so lib/dict_snowball.so".split()
 POSTGRES_DATA = "*.sql *.txt *.bki *.sample extension timezonesets tsearch_data zoneinfo/UTC".split()
 # PGDATA and VOLUME of the official images.
@@ -43,7 +43,8 @@ def recipe(machines: Machines, image: str) -> tuple[list[Path], list[str]]:
             return [], ["ENV PATH=/programs:/bin", "EXPOSE 80", 'CMD ["web"]']
         case ["postgres", version]:
             prefix = machines.tools.prefix(f"postgresql-{version}")
-            files = with_libraries([prefix / name for name in POSTGRES_PROGRAMS + POSTGRES_MODULES])
+            programs = [prefix / "bin" / name for name in POSTGRES_PROGRAMS]
+            files = with_libraries(programs + [prefix / name for name in POSTGRES_MODULES])
             files += [path for pattern in POSTGRES_DATA for path in (prefix / "share").glob(pattern)]
             data, volume = POSTGRES_PATHS[version]
             environment = f"ENV PATH=/programs:/bin:{prefix}/bin PGDATA={data} TZ=UTC"

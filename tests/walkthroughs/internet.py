@@ -2,8 +2,10 @@
 
 import json
 import sys
+from pathlib import Path
 
 import git_http
+from bind import prepare_name_server
 from images import create_image
 from machines import HOSTS, Machines, wait_until
 from page import CHECKOUT
@@ -52,13 +54,27 @@ def serve_repository(machines: Machines, path: str) -> None:
     start_server(machines, host, f"{sys.executable} {git_http.__file__} {folder} {add_host(machines, host)} {keys}")
 
 
-def serve_certificates(machines: Machines, site: str, site_address: str) -> None:
-    """Starts Pebble, with its directory at the URL of Let's Encrypt's, and points the site's name at an address."""
+def serve_zone(machines: Machines) -> Path:
+    """Starts ns.example.com for the zone example.com, and returns the file with the key for its updates."""
+    folder, address = machines.dir / "bind", machines.address(machines.internet)
+    folder.mkdir()
+    machines.resolve("ns.example.com", address)
+    machines.shell(machines.internet, prepare_name_server(folder, "example.com", address))
+    wait_until("BIND responds", lambda: machines.shell("a", f"dig +short @{address} ns.example.com", check=False) == address)
+    return folder / "key"
+
+
+def serve_certificates(machines: Machines, site: str, site_address: str, uses_zone: bool = False) -> None:
+    """Starts Pebble, with its directory at the URL of Let's Encrypt's, and points the site's name at an address.
+
+    With `uses_zone`, Pebble looks names up at the server of `serve_zone`.
+    """
     host = "acme-v02.api.letsencrypt.org"
     pebble = machines.dir / "pebble"
     address = add_host(machines, host)
     machines.resolve(site, site_address)
-    machines.shell(machines.internet, f"{CHECKOUT}/examples/site/pebble.sh {pebble} {address} {site_address}")
+    resolver = f"DNS_SERVER={machines.address(machines.internet)}:53 " if uses_zone else ""
+    machines.shell(machines.internet, f"{resolver}{CHECKOUT}/examples/site/pebble.sh {pebble} {address} {site_address}")
     machines.trust(pebble / "server.pem")
     machines.trust(pebble / "root.pem")
     machines.shell(machines.internet, f"curl -fsS -o directory https://{address}:14000/dir")
