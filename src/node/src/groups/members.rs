@@ -19,6 +19,7 @@ use crate::{
     deployments::replica_requests::{is_restart_requested, is_stopped_replica},
     host::container_runtime::availability_of,
     placement::container_sync::has_synced,
+    projects::definition::replica_count,
     store::Store,
 };
 
@@ -223,29 +224,39 @@ pub(crate) fn taking_of(store: &Store, container: &ContainerRecord, cause: Disru
     });
     let mut excused = forced.map(|forced| forced.excused.clone()).unwrap_or_default();
     if cause == Disruption::Pause {
-        excused.extend(unstarted_before_snapshot(store, &key.project));
+        excused.extend(added_before_snapshot(store, &key.project));
     }
     Taking { member: member_of(container), node: container.node, cause, is_broken, excused }
 }
 
-/// The replicas that have not run yet, of the services whose update waits for a snapshot. Such a replica may need that update
-/// to start, so the pause for the snapshot can't wait for it.
-fn unstarted_before_snapshot(store: &Store, project: &ProjectName) -> BTreeSet<MemberId> {
+/// The members that an update adds, and that have not started while it waits for a snapshot. They may need that update to
+/// start, so a pause can't wait for them. Neither can the pause for a backup, as the snapshot's would queue behind it.
+fn added_before_snapshot(store: &Store, project: &ProjectName) -> BTreeSet<MemberId> {
     let snapshots =
         store.state.snapshots().iter().filter(|(_, it)| it.revision.project == *project);
-    let mut unstarted = BTreeSet::new();
+    let mut added = BTreeSet::new();
     for (_, snapshot) in snapshots {
         let SnapshotStage::Pending { waiting, .. } = &snapshot.stage else { continue };
         for service in waiting {
             let key = ServiceKey { project: project.clone(), service: service.clone() };
-            let replicas = store.state.services().get(&key).map_or(0, |it| it.replicas);
-            let has_run =
-                |slot| store.containers.of_service(&key).any(|it| it.slot == slot && it.has_run());
-            let slots = (1..=replicas).map(Slot).filter(|slot| !has_run(*slot));
-            unstarted.extend(slots.map(|slot| MemberId { service: service.clone(), slot }));
+            let slots = unstarted_new_slots(store, &key);
+            added.extend(slots.into_iter().map(|slot| MemberId { service: service.clone(), slot }));
         }
     }
-    unstarted
+    added
+}
+
+/// The slots that the previous version of a service lacks, above all that have run. The replacement of a lost member has not
+/// run either, but its group counts on it.
+fn unstarted_new_slots(store: &Store, key: &ServiceKey) -> Vec<Slot> {
+    let Some(service) = store.state.services().get(key) else { return vec![] };
+    let previous =
+        service.previous.as_ref().and_then(|it| store.projects.spec_of_template(key, it.hash));
+    let count_before = previous.map_or(0, |spec| replica_count(spec.deploy.mode));
+    let started =
+        store.containers.of_service(key).filter(|it| it.one_off.is_none() && it.has_run());
+    let last_known = started.map(|it| it.slot.0).fold(count_before, u32::max);
+    (1..=service.replicas).filter(|slot| last_known < *slot).map(Slot).collect()
 }
 
 /// Whether a forced change includes `cause`. An update may first pause the member for a snapshot.

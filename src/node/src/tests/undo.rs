@@ -51,27 +51,47 @@ fn a_snapshot_is_awaited_until_all_updates_are_rolled_back() {
     assert!(!awaits_snapshot(&harness));
 }
 
-#[test]
-fn the_pause_for_a_snapshot_does_not_wait_for_a_member_that_waits_for_the_snapshot() {
-    let grown_to = |members: u32| {
-        let mut db = db();
-        db["environment"] = json!({"MEMBERS": members.to_string()});
-        db["deploy"] = json!({"replicas": members});
-        db["x-fizz"]["group"] = json!("db");
-        db["depends_on"] = json!({"store": {"condition": "service_started"}});
-        json!({"db": db, "store": {"image": format!("store:{members}")}})
-    };
-    let mut harness = Harness::new();
-    up(&mut harness, grown_to(1), |_| ());
-    up(&mut harness, grown_to(3), |_| ());
-    assert!(awaits_snapshot(&harness));
-    assert_eq!(harness.running(), ["shop-db-1", "shop-store-1"]);
+/// A group whose members need a `store` of their version to start.
+fn group(version: u32, members: u32) -> Value {
+    let mut db = db();
+    db["environment"] = json!({"VERSION": version.to_string()});
+    db["deploy"] = json!({"replicas": members});
+    db["x-fizz"]["group"] = json!("db");
+    db["depends_on"] = json!({"store": {"condition": "service_started"}});
+    json!({"db": db, "store": {"image": format!("store:{version}")}})
+}
+
+fn may_pause_first_member(harness: &mut Harness) -> bool {
     let ids = Vec::from_iter(harness.record("shop-db-1").runtime_id);
-    let is_granted = (0..20).any(|_| {
+    (0..20).any(|_| {
         harness.advance(1_000);
         harness.request(Request::Pause(ids.clone())).is_ok()
-    });
-    assert!(is_granted);
+    })
+}
+
+#[test]
+fn the_pause_for_a_snapshot_does_not_wait_for_a_member_that_the_update_adds() {
+    let mut harness = Harness::new();
+    up(&mut harness, group(1, 1), |_| ());
+    up(&mut harness, group(2, 3), |_| ());
+    assert!(awaits_snapshot(&harness));
+    assert_eq!(harness.running(), ["shop-db-1", "shop-store-1"]);
+    assert!(may_pause_first_member(&mut harness));
+}
+
+#[test]
+fn the_pause_for_a_snapshot_waits_for_the_replacement_of_a_lost_member() {
+    for (lost, members) in [("shop-db-2", 3), ("shop-db-3", 3), ("shop-db-3", 5)] {
+        let mut harness = Harness::new();
+        up(&mut harness, group(1, 3), |_| ());
+        harness.advance(30_000);
+        harness.hang_pull("db");
+        harness.remove_externally(lost);
+        up(&mut harness, group(2, members), |_| ());
+        assert!(awaits_snapshot(&harness));
+        assert!(!harness.record(lost).has_run());
+        assert!(!may_pause_first_member(&mut harness), "{lost} of {members}");
+    }
 }
 
 #[test]
