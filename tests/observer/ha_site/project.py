@@ -64,7 +64,6 @@ def override(recipe: Recipe, version: Version) -> dict:
             "environment": {"VERSION": str(version.number)},
             "configs": ["migrate.sh"],
             "secrets": ["postgres_password"],
-            "depends_on": {"db": {"condition": "service_started"}},
             "stop_signal": "SIGKILL",
         } | job_keys(version.migration),
         "web": programs | web(version),

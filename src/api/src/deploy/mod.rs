@@ -19,7 +19,6 @@ mod generated_secrets;
 mod http_checks;
 pub(crate) mod moving_in;
 mod engine_inventory;
-mod migration_order;
 mod networks;
 mod placeholders;
 mod preflight;
@@ -96,9 +95,6 @@ impl Deployment<'_> {
             explanation.check_traefik_names(app, &inventory, &admitted).await;
         }
         explanation.check_standby_copies(admitted.spec());
-        explanation.add_warnings(
-            admitted.spec().map(|it| migration_order::warnings(it)).unwrap_or_default(),
-        );
         explanation.compare_volumes(&admitted, &existing);
         let is_move = moving.is_some();
         let moving_in::Findings { errors: losses, warnings } = moving.unwrap_or_default();

@@ -3,6 +3,7 @@
 //! They are functions of the replicated state, so the nodes that carry a version out and those that show it agree.
 
 pub(crate) mod progress;
+mod rotated_secrets;
 mod routes;
 mod serving;
 mod stage;

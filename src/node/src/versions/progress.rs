@@ -1,6 +1,9 @@
 //! Which migrations of a project run or are still to complete, and what has to wait for them.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
 
 use fizz_cluster::state::{
     ClusterState, ContainerRecord, DesiredState, ServiceRecord, Stage, Template,
@@ -8,6 +11,7 @@ use fizz_cluster::state::{
 use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, spec::ProjectSpec};
 use fizz_reconcile::{self as reconcile, VersionRole};
 
+use super::rotated_secrets::{is_replicated_database, share_rotated_secret};
 use crate::{projects::version_facts::VersionFacts, store::Store};
 
 /// The migrations of a project at one time.
@@ -19,8 +23,10 @@ pub(crate) struct VersionProgress<'a> {
     pub(crate) running: Vec<&'a ContainerRecord>,
     /// The migrations of the current version that have not completed.
     pub(crate) pending: Vec<&'a ServiceName>,
-    /// These, and all that they depend on.
+    /// These, their `databases`, and all that they depend on.
     needed: BTreeSet<ServiceName>,
+    /// For a pending migration, the databases that are yet to get a new secret that it has, too.
+    databases: BTreeMap<&'a ServiceName, Vec<&'a ServiceName>>,
 }
 
 /// What the update of a service waits for.
@@ -30,6 +36,8 @@ pub(crate) enum UpdateWait<'a> {
     Queue(&'a ServiceKey),
     /// The completion of this migration of its own version.
     Migration(&'a ServiceName),
+    /// The rollout of this database, without which it could not log in with its new secret.
+    Database(&'a ServiceName),
     /// Its removal: the current version drops it, so it is not updated any further.
     Removal,
 }
@@ -42,6 +50,7 @@ impl UpdateWait<'_> {
                 format!("{} of an earlier version to end{}", key.service, how_to_interrupt(key))
             }
             Self::Migration(service) => format!("{service} to complete"),
+            Self::Database(service) => format!("{service} to get the new value of their secret"),
             Self::Removal => "its removal, once the new version has rolled out".to_owned(),
         }
     }
@@ -69,8 +78,15 @@ impl<'a> VersionProgress<'a> {
         facts: &'a VersionFacts,
         is_alive: impl Fn(NodeId) -> bool,
     ) -> Self {
-        let needed = BTreeSet::new();
-        let mut progress = Self { state, project, facts, running: vec![], pending: vec![], needed };
+        let mut progress = Self {
+            state,
+            project,
+            facts,
+            running: vec![],
+            pending: vec![],
+            needed: BTreeSet::new(),
+            databases: BTreeMap::new(),
+        };
         if facts.migrations.is_empty() {
             return progress;
         }
@@ -86,8 +102,35 @@ impl<'a> VersionProgress<'a> {
         }
         let pending = facts.migrations.required().filter(|service| progress.is_pending(service));
         progress.pending = pending.collect();
-        progress.needed = progress.with_dependencies(progress.pending.iter().copied());
+        let databases = progress.pending.iter().map(|it| (*it, progress.databases_of(it)));
+        progress.databases = databases.collect();
+        let first = progress.pending.iter().chain(progress.databases.values().flatten());
+        progress.needed = progress.with_dependencies(first.copied());
         progress
+    }
+
+    /// The databases that must get a rotated secret before a migration does, even if it does not depend on them.
+    fn databases_of(&self, migration: &ServiceName) -> Vec<&'a ServiceName> {
+        let Some(migration) = self.project.services.get(migration) else { return vec![] };
+        let mut databases = vec![];
+        for spec in self.project.services.values().filter(|it| is_replicated_database(it)) {
+            let Some(record) = self.record(&spec.name) else { continue };
+            if record.desired_state == DesiredState::Run
+                && !self.facts.transition.is_retiring(&spec.name)
+                && share_rotated_secret(self.project, migration, spec, record)
+                && !self.with_dependencies(iter::once(&spec.name)).contains(&migration.name)
+            {
+                databases.push(&spec.name);
+            }
+        }
+        databases
+    }
+
+    /// The database that a migration waits for. One that any of these databases needs waits for none, so no cycle can form.
+    fn awaited_database(&self, migration: &ServiceName) -> Option<&'a ServiceName> {
+        let database = self.databases.get(migration)?.first()?;
+        let ahead = self.with_dependencies(self.databases.values().flatten().copied());
+        (!ahead.contains(migration)).then_some(*database)
     }
 
     pub(crate) fn key(&self, service: &ServiceName) -> ServiceKey {
@@ -163,10 +206,13 @@ impl<'a> VersionProgress<'a> {
         if let Some(earlier) = self.earlier().next() {
             return Some(UpdateWait::Queue(&earlier.service));
         }
+        if let Some(database) = self.awaited_database(service) {
+            return Some(UpdateWait::Database(database));
+        }
         awaited.filter(|_| !self.needed.contains(service)).map(UpdateWait::Migration)
     }
 
-    /// What the rollout of a service waits for. A new service replaces nothing, so it waits only in the queue.
+    /// What the rollout of a service waits for. A new service replaces nothing, so it waits for no migration of its version.
     pub(crate) fn update_wait_of(&self, service: &ServiceName) -> Option<UpdateWait<'a>> {
         let is_retiring = self.facts.transition.is_retiring(service);
         if self.running.is_empty() && self.pending.is_empty() && !is_retiring {
@@ -184,7 +230,7 @@ impl<'a> VersionProgress<'a> {
             return Some(UpdateWait::Removal);
         }
         self.wait_of(service)
-            .filter(|wait| matches!(wait, UpdateWait::Queue(_)) || record.previous.is_some())
+            .filter(|wait| !matches!(wait, UpdateWait::Migration(_)) || record.previous.is_some())
     }
 
     /// The template with which a service still runs, if its update waits for migrations.

@@ -4,6 +4,7 @@ mod migrations;
 mod pace;
 mod retirement;
 mod rollbacks;
+mod rotations;
 
 use serde_json::{Value, json};
 
