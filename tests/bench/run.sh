@@ -14,13 +14,14 @@ source tests/run/prerequisites.sh
 # Each has a function: `measure_load_small` measures `load-small`.
 COMPARISONS=(
     membership failover address gossip rollout up load-small load-nomad load load-old-docker postgres-restore health dns
-    ingress mesh http images
+    ingress mesh http images previews preview-copy
 )
 # These need a bench of the same name from Cargo.toml.
 RUST_BENCHES=(membership gossip up dns ingress http)
 BENCH_PACKAGES=(
     keepalived:keepalived nginx:nginx-light haproxy:haproxy caddy:caddy wrk:wrk h2load:nghttp2-client strace:strace
     valgrind:valgrind iperf3:iperf3 ping:iputils-ping wg:wireguard-tools wireguard-go:wireguard-go mmdebstrap:mmdebstrap
+    named:bind9
 )
 # Runs a command with the newest Docker, which is what a new user of Swarm or Compose has.
 NEWEST_DOCKER=(tests/engines.sh --unstable)
@@ -208,6 +209,14 @@ measure_http() {
 
 measure_images() {
     tests/bench/images.py "$FIZZ"
+}
+
+measure_previews() {
+    tests/bench/previews.py "$FIZZ"
+}
+
+measure_preview_copy() {
+    tests/bench/preview_copy.py "$FIZZ"
 }
 
 main "$@"

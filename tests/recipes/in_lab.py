@@ -6,6 +6,7 @@ It needs root. The lab has one node, whose containers mount the programs of test
 
 import json
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -73,7 +74,8 @@ def check(lab: Lab, judge: Judge) -> None:
     expect_answer("SELECT count(*) FROM pages", "2")
 
 
-def main() -> None:
+def run_in_lab(check: Callable[[Lab, Judge], None]) -> None:
+    """Runs a check on a cluster of one node, with the binary that the command line names."""
     fizz = Path(sys.argv[1]).resolve()
     remove_abandoned_labs(fizz)
     lab = Lab(fizz)
@@ -87,4 +89,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_in_lab(check)

@@ -112,6 +112,7 @@ suite_recipes() {
 
 suite_deep_recipes() {
     tests "member of the recipe" tests/recipes/run.sh test_archive test_import test_mask test_stock_image
+    check "preview of the recipe" tests/recipes/preview_in_lab.py target/debug/fizz
 }
 
 suite_deep_portability() {

@@ -60,10 +60,14 @@ class Recipe:
         }
 
 
-def program_mounts() -> list[str]:
+def programs_root() -> str:
     # Labs that start side by side must not all create the directory.
     script = CHECKOUT / "tests/postgres_root.sh"
-    root = execute("flock", script, script).stdout.strip()
+    return execute("flock", script, script).stdout.strip()
+
+
+def program_mounts() -> list[str]:
+    root = programs_root()
     return [f"{root}/usr:/usr:ro", f"{root}/usr/lib:/lib:ro", f"{root}/usr/lib64:/lib64:ro"]
 
 
