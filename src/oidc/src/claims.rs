@@ -16,10 +16,9 @@ impl Claims {
         self.0.get("sub")?.as_str()
     }
 
-    /// Whether they say all that a login needs. `groups_claim` is `None` if groups do not matter.
-    pub(crate) fn are_complete(&self, groups_claim: Option<&str>) -> bool {
-        let has_groups = groups_claim.is_none_or(|name| self.groups(name).is_some());
-        self.address().is_some() && self.is_verified().is_some() && has_groups
+    /// Whether they have an address, and say if it is verified.
+    pub(crate) fn has_judged_address(&self) -> bool {
+        self.address().is_some() && self.is_verified().is_some()
     }
 
     fn address(&self) -> Option<EmailAddress> {
@@ -34,7 +33,7 @@ impl Claims {
     }
 
     /// A name can be a path with dots, such as Keycloak's `realm_access.roles`. Some providers send a single group as a text.
-    fn groups(&self, name: &str) -> Option<Vec<String>> {
+    pub(crate) fn groups(&self, name: &str) -> Option<Vec<String>> {
         let nested = || {
             let (first, rest) = name.split_once('.')?;
             rest.split('.').try_fold(self.0.get(first)?, |value, key| value.get(key))
@@ -54,7 +53,7 @@ impl Claims {
 pub(crate) fn identity(
     of_token: &Claims,
     of_user_info: &Claims,
-    groups_claim: Option<&str>,
+    groups_claim: &str,
 ) -> Result<Identity, Error> {
     let sources = [of_token, of_user_info];
     let judged = sources.iter().find_map(|claims| claims.address().zip(claims.is_verified()));
@@ -63,7 +62,7 @@ pub(crate) fn identity(
     if !is_verified {
         return Err(Error::Unverified(address));
     }
-    let groups = sources.iter().find_map(|claims| claims.groups(groups_claim?));
+    let groups = sources.iter().find_map(|claims| claims.groups(groups_claim));
     Ok(Identity { address, groups: groups.unwrap_or_default() })
 }
 
@@ -77,7 +76,7 @@ mod tests {
     fn read(of_token: Value, of_user_info: Value, groups_claim: &str) -> String {
         let [of_token, of_user_info] =
             [of_token, of_user_info].map(|claims| serde_json::from_value(claims).unwrap());
-        match identity(&of_token, &of_user_info, Some(groups_claim)) {
+        match identity(&of_token, &of_user_info, groups_claim) {
             Ok(Identity { address, groups }) => format!("{address} {}", groups.join("|")),
             Err(error) => error.to_string(),
         }

@@ -44,8 +44,10 @@ pub struct Callback<'a> {
     pub code: &'a str,
     /// The console's secret at the provider.
     pub client_secret: &'a str,
-    /// The claim that lists a person's groups. `None` if groups do not matter.
-    pub groups_claim: Option<&'a str>,
+    /// The claim that lists a person's groups.
+    pub groups_claim: &'a str,
+    /// Whether groups decide about access. Otherwise they only show how the provider spells them.
+    pub needs_groups: bool,
     /// The node's time.
     pub now: WallTime,
 }
@@ -124,10 +126,14 @@ impl Provider {
         let keys = self.http.get(self.metadata.jwks_uri(), None).await?;
         let of_token =
             id_token::verify(token, self.metadata.issuer(), keys, attempt, callback.now)?;
-        let of_user_info = if of_token.are_complete(callback.groups_claim) {
+        let has_address = of_token.has_judged_address();
+        let of_user_info = if has_address && of_token.groups(callback.groups_claim).is_some() {
             Claims::default()
         } else {
-            self.user_info(tokens.access_token(), &of_token).await?
+            match self.user_info(tokens.access_token(), &of_token).await {
+                Err(_) if has_address && !callback.needs_groups => Claims::default(),
+                result => result?,
+            }
         };
         claims::identity(&of_token, &of_user_info, callback.groups_claim)
     }

@@ -75,6 +75,16 @@ async fn claims_may_be_only_at_the_user_info_endpoint() {
 }
 
 #[tokio::test]
+async fn a_broken_user_info_endpoint_matters_only_if_a_group_is_mapped() {
+    let console = Console::start().await;
+    console.provider.state().set_claims(&json!({"groups": null}));
+    console.provider.state().user_info = Value::Null;
+    console.sign_in().await;
+    console.map(GROUP, json!({"role": "read"})).await;
+    console.expect_refusal("invalid response").await;
+}
+
+#[tokio::test]
 async fn a_new_key_thousands_of_groups_and_a_secret_in_the_body_work() {
     let console = Console::start().await;
     console.sign_in().await;

@@ -16,8 +16,6 @@ mod cluster;
 mod cluster_images;
 pub(crate) mod compose_projects;
 mod console;
-mod sign_in;
-mod single_sign_on;
 mod containers;
 mod data;
 mod data_sizes;
@@ -86,8 +84,6 @@ pub(super) fn table() -> Vec<Route> {
     let mut table = cluster::routes();
     table.extend(grants());
     table.extend(console::routes());
-    table.extend(single_sign_on::routes());
-    table.extend(sign_in::routes());
     table.extend(nodes());
     table.push(engine::route());
     table.push(firewall::route());

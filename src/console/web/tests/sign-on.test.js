@@ -125,7 +125,7 @@ describe("a team with an identity provider", () => {
     const headers = { authorization: `Bearer ${await credentialOf(ada)}` };
     const foreign = await fetchFromLab(`${CONSOLE}/v1/deployments/blog/actions`, { method: "POST", headers, body });
     assert.equal(foreign.status, 403);
-    await fizz("env", "set", "-p", "shop", "WORD=new");
+    await fizz("-p", "shop", "env", "set", "WORD=new");
     await visit(ada, "/projects/shop");
     await confirm(await choose(ada, "Roll back shop to version 1"));
     await waitUntil("the history names her", async () =>
@@ -137,11 +137,11 @@ describe("a team with an identity provider", () => {
   });
 
   it("ends the login, its terminal and its pass when the mapping is removed", async () => {
-    const running = async () => (await json("-p", "shop", "ps")).filter((it) => it.state === "running");
-    await shows(ada, /Version 3\s*serving/);
-    await waitUntil("one container remains", async () => (await running()).length === 1);
-    await visit(ada, `/containers/${(await running())[0].id}/terminal`);
-    await ada.locator(".xterm-rows").getByText("#").first().waitFor();
+    await ada.getByRole("row", { name: /^Version 3 serving.*Deployed/ }).waitFor();
+    const replicas = () => json("-p", "shop", "ps", "web");
+    await waitUntil("one container remains", async () => (await replicas()).length === 1);
+    await visit(ada, `/containers/${(await replicas())[0].id}/terminal`);
+    await ada.locator(".xterm-rows", { hasText: "#" }).waitFor();
     await ada.keyboard.type("sleep 4242\n");
     const isSleeping = async () => (await fizz("-p", "shop", "top")).includes("sleep 4242");
     await waitUntil("the command runs", isSleeping);

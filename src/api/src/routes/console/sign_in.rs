@@ -20,7 +20,6 @@ use fizz_wire as wire;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use zeroize::Zeroizing;
 
-use super::grants;
 use crate::{
     access::rights::{RouteScope::Visitor, read},
     app::App,
@@ -28,6 +27,7 @@ use crate::{
     extract,
     problem::{ApiError, ApiResult},
     render::single_sign_on::redirect_uri,
+    routes::grants,
     server::connection::VerifiedToken,
     table::Route,
 };
@@ -167,11 +167,12 @@ async fn identify(app: &App, sign_in: &SignIn, code: &str) -> ApiResult<Identity
     let secret = client_secret(app)?;
     let provider = sign_in.discover().await?;
     let is_group = |whom: &Principal| matches!(whom, Principal::Group(_));
-    let maps_groups = app.backend.view().state.mappings().iter().any(|(whom, _)| is_group(whom));
+    let needs_groups = app.backend.view().state.mappings().iter().any(|(whom, _)| is_group(whom));
     let callback = Callback {
         code,
         client_secret: &secret,
-        groups_claim: maps_groups.then_some(sign_in.settings.groups_claim.as_str()),
+        groups_claim: &sign_in.settings.groups_claim,
+        needs_groups,
         now: (app.backend.clock)().wall,
     };
     Ok(provider.identify(&sign_in.attempt, &callback).await?)

@@ -1,5 +1,8 @@
 //! `/v1/console`: publishes the web console, and approves the logins of browsers.
 
+mod sign_in;
+mod single_sign_on;
+
 use std::sync::Arc;
 
 use axum::{Extension, Json, extract::State, http::StatusCode};
@@ -36,7 +39,7 @@ const PATH: &str = "/v1/console";
 
 /// The rows of these routes in the table.
 pub(super) fn routes() -> Vec<Route> {
-    vec![
+    let mut routes = vec![
         Route::get(PATH, read(Common), show)
             .summary("Shows where the web console is published")
             .response::<wire::Console>("200", "The published console"),
@@ -54,7 +57,10 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post("/v1/console/logout", read(Common), log_out)
             .summary("Ends the caller's login; an access token stays valid")
             .empty_response("204", "The caller has no login"),
-    ]
+    ];
+    routes.extend(single_sign_on::routes());
+    routes.extend(sign_in::routes());
+    routes
 }
 
 async fn show(State(app): State<App>) -> ApiResult<Json<wire::Console>> {
