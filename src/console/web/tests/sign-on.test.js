@@ -140,7 +140,8 @@ describe("a team with an identity provider", () => {
     await ada.getByRole("row", { name: /^Version 3 serving.*Deployed/ }).waitFor();
     const replicas = () => json("-p", "shop", "ps", "web");
     await waitUntil("one container remains", async () => (await replicas()).length === 1);
-    await visit(ada, `/containers/${(await replicas())[0].id}/terminal`);
+    await visit(ada, "/projects/shop/web");
+    await ada.getByRole("link", { name: "Terminal in shop-web-1" }).click();
     await ada.locator(".xterm-rows", { hasText: "#" }).waitFor();
     await ada.keyboard.type("sleep 4242\n");
     const isSleeping = async () => (await fizz("-p", "shop", "top")).includes("sleep 4242");
