@@ -34,7 +34,7 @@ use super::{
     ports::conflicts,
     replace_reasons::explain_replacements,
     skipped_migrations::skip_migrations,
-    watches::{crash_loop_of, is_abandoned, is_marked},
+    watches::{crash_loop_of, is_abandoned, is_marked, is_undone},
 };
 use crate::{
     DataChange, DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
@@ -391,6 +391,10 @@ pub fn rollback_target(
         });
         let mut newest_flaw = None;
         for (key, revision) in candidates {
+            // A second rollback undoes the first. But a version that was given up is no substitute for a flawed one.
+            if newest_flaw.is_some() && is_undone(state, &key) {
+                continue;
+            }
             let Some(flaw) = flaw_of(state, request, &key, &revision) else {
                 return Ok((key, revision));
             };

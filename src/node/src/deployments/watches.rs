@@ -66,19 +66,24 @@ pub(crate) fn is_abandoned(state: &ClusterState, key: &RevisionKey) -> bool {
     state.watches().get(key).is_some_and(|watch| watch.is_abandoned)
 }
 
+/// Whether the version after this one is a rollback.
+pub(crate) fn is_undone(state: &ClusterState, key: &RevisionKey) -> bool {
+    let mut revisions = state.revisions_of(&key.project);
+    revisions.any(|(next, it)| next.version == key.version + 1 && it.returns_to.is_some())
+}
+
 /// The last version before this one that is not known to have failed, to have crashed or to have been rolled back.
 pub(crate) fn working_version_before<'a>(
     state: &'a ClusterState,
     key: &'a RevisionKey,
 ) -> Option<Version<'a>> {
-    let revisions = || state.revisions_of(&key.project);
     let has_worked = |(earlier, _): &Version<'_>| {
         let watch = state.watches().get(earlier);
-        let is_undone = revisions()
-            .any(|(next, it)| next.version == earlier.version + 1 && it.returns_to.is_some());
-        !is_undone && watch.is_none_or(|it| it.is_complete && it.crash_loops.is_empty())
+        !is_undone(state, earlier)
+            && watch.is_none_or(|it| it.is_complete && it.crash_loops.is_empty())
     };
-    revisions().filter(|(earlier, _)| earlier.version < key.version).filter(has_worked).last()
+    let revisions = state.revisions_of(&key.project);
+    revisions.filter(|(earlier, _)| earlier.version < key.version).filter(has_worked).last()
 }
 
 /// The number of the version to return to in place of this one. It is another one only if this one is marked, and an earlier

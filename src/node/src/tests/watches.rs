@@ -170,6 +170,19 @@ fn a_rollback_skips_a_marked_version_unless_it_is_named() {
 }
 
 #[test]
+fn a_rollback_does_not_replace_a_marked_version_with_one_that_was_rolled_back() {
+    let mut harness = with_two_versions();
+    harness.roll_back(None, None).unwrap();
+    harness.advance(20_000);
+    crash_three_times(&mut harness, "shop-web-1", 1);
+    assert_eq!(marked(&harness), [3]);
+    roll_out(&mut harness, services("one", "two"));
+    harness.roll_back(None, None).unwrap();
+    harness.advance(60_000);
+    assert_eq!(harness.running_images(), ["one", "one"]);
+}
+
+#[test]
 fn failed_automatic_rollouts_return_to_the_version_before_a_marked_one() {
     let mut harness = with_two_versions();
     crash_three_times(&mut harness, "shop-web-1", 1);
