@@ -331,7 +331,7 @@ fn a_restored_cluster_has_the_same_projects_secrets_and_versions() {
         restored_secret.fingerprint, original_secret.fingerprint,
         "otherwise `fizz up` would treat it as changed"
     );
-    assert_eq!(restored.secrets().iter().count(), 11, "tokens are not restored");
+    assert_eq!(restored.secrets().iter().count(), 12, "tokens are not restored");
     let (_, certificate) = restored.certificates().iter().next().unwrap();
     assert_eq!(certificate.issued.as_ref().unwrap().names[0].as_str(), "shop.example.com");
     let earlier =
