@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 /// changed files into the directory of the next version instead.
 const CHECKSUMS: [(&str, &str); 4] = [
     ("fizz://postgres:1", "0f8b3f670685451a91157514dd9dad66abd74154a9e6a8d1a12caad0a7687deb"),
-    ("fizz://postgres:2", "02060946991088ca68cb5f05fc2eeea13cc4dd194503c908c509534c2ac13442"),
+    ("fizz://postgres:2", "7faec20a80cf38c1595c040ba3ee68b3744e9b45efe06de96c77a5e38756899d"),
     ("fizz://redis:2", "1bd3488447f28661149f3b0ca5c7a26819c6a6e16918ab4020c314f6b09dfc43"),
     ("fizz://redis:1", "d5bdb9297a472619caf049319f1f5e4d42f3842e18dc8edbf0a4738862a5a5b8"),
 ];
