@@ -15,7 +15,7 @@ from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.wait import WebDriverWait
 
-WAIT_SECONDS_MAX = 300
+WAIT_SECONDS_MAX = 120
 QUIET = ("--disable-gpu", "--disable-background-networking", "--disable-component-update", "--disable-sync")
 
 
@@ -36,9 +36,9 @@ def press(browser: Remote, text: str) -> None:
 
 def visit(browser: Remote, commit: str, user: str, password: str) -> str:
     browser.get(commit)
-    details = browser.find_element(By.XPATH, "//a[normalize-space()='Details'][contains(@href, 'preview')]")
-    link = details.get_attribute("href")
-    browser.get(link)
+    check_mark = browser.find_element(By.CSS_SELECTOR, ".commit-header a[href*='.preview.']")
+    link = check_mark.get_attribute("href")
+    check_mark.click()
     press(browser, "Sign in with Gitea")
     browser.find_element(By.NAME, "user_name").send_keys(user)
     browser.find_element(By.NAME, "password").send_keys(password)
