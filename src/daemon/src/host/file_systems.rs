@@ -37,7 +37,9 @@ pub(crate) struct FileSystems {
 /// How many bytes work that is not essential may write to the file system of a directory. It blocks.
 pub(crate) fn spare_bytes(directory: &Path) -> std::io::Result<u64> {
     let space = statvfs(directory)?;
-    let blocks = space.blocks_available().saturating_sub(space.blocks() / RESERVE_DIVISOR);
+    // As in df(1), the blocks that are reserved for root are not part of the size.
+    let size = space.blocks().saturating_sub(space.blocks_free()) + space.blocks_available();
+    let blocks = space.blocks_available().saturating_sub(size / RESERVE_DIVISOR);
     Ok(blocks.saturating_mul(space.fragment_size()))
 }
 

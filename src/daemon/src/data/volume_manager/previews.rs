@@ -317,7 +317,8 @@ async fn require_room(directory: PathBuf, bytes: u64) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the copy needs {} MB, which would leave less than a tenth of the disk free; remove other previews, or free space",
-        bytes.div_ceil(1_000_000)
+        "the copy needs {} MB, but only {} MB can be used, as a tenth of the disk must stay free; remove other previews, or free space",
+        bytes.div_ceil(1_000_000),
+        spare / 1_000_000
     ))
 }
