@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use fizz_model::{NodeId, RuntimeId, RuntimeState};
 use fizz_node::{Failure, Launch, sources::MaskRun};
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 
 use super::{
     Executor, ExecutorState,
@@ -63,8 +64,11 @@ impl ExecutorState {
         };
         let redactor =
             Redactor::for_project(&self.node.view(), &self.vault, &launch.service.project);
-        let lines = last_lines(&*self.runtime, &id, &redactor).await;
-        Err(permanent_failure(if lines.is_empty() { end } else { format!("{end}: {lines}") }))
+        // The output may have real rows and variables, and the error is shown to everybody who may visit the preview.
+        let output = last_lines(&*self.runtime, &id, &redactor).await;
+        warn!(service = %launch.service, output, "a mask has failed");
+        let node = self.node.view().name_of(self.me);
+        Err(permanent_failure(format!("{end}; for its output, run `journalctl -u fizz` on {node}")))
     }
 
     /// Waits until a container has exited. Returns its status, and whether the kernel has killed a process for its memory.
