@@ -21,7 +21,7 @@ use super::{
     select::ServiceSelection,
     transform,
     tree::{self, Entry, Node, Position},
-    tree_query, variables,
+    tree_query, variables, x_fizz,
 };
 
 /// A loaded project.
@@ -211,6 +211,7 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
     if options.check_consistency && !reader.problems.is_partly_loaded() {
         let mut check_problems = reader.problems.empty_for_same_files();
         consistency::check(model, &active, &mut check_problems);
+        x_fizz::mask::check_inactive(model, &active, &mut check_problems);
         reader.problems.add_unless_reported(check_problems);
     }
     // This includes active services that are not selected below: their missing files are errors, too.
