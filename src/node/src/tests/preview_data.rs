@@ -29,6 +29,11 @@ fn bind(path: &str, read_only: bool) -> Value {
 }
 
 fn deploy(harness: &mut Harness, mask: Option<Value>) {
+    deploy_with_web(harness, mask, volume("uploads"));
+}
+
+/// `web` has no mask.
+fn deploy_with_web(harness: &mut Harness, mask: Option<Value>, mount_of_web: Value) {
     let mounts = json!([
         volume("data"),
         volume("cache"),
@@ -42,7 +47,7 @@ fn deploy(harness: &mut Harness, mask: Option<Value>) {
     if let Some(mask) = mask {
         db["x-fizz"] = json!({"mask": mask});
     }
-    let services = json!({"db": db, "web": {"image": "web", "volumes": [volume("uploads")]}});
+    let services = json!({"db": db, "web": {"image": "web", "volumes": [mount_of_web]}});
     let deployed = harness.deploy(services, |request| {
         request.working_dir = "/srv/shop".to_owned();
         request.model["volumes"] = json!({
@@ -97,6 +102,25 @@ fn only_data_that_a_mask_covers_is_copied_unless_the_source_says_otherwise() {
         copied(&harness, &preview),
         [&masked[..], &["shop_uploads to PREVIEW_uploads"]].concat()
     );
+}
+
+#[test]
+fn data_is_left_out_if_any_of_its_writers_has_no_mask() {
+    for (mount, is_copied) in [
+        (bind("/srv/shop/files", false), false),
+        (bind("/srv/shop/files/invoices", false), false),
+        (bind("/srv/shop/files", true), true),
+        (bind("/srv/shop/files-of-web", false), true),
+    ] {
+        let (mut harness, preview) = with_origin(false, Some(json!("none")));
+        deploy_with_web(&mut harness, Some(json!("none")), mount.clone());
+        request_copy(&mut harness, &preview);
+        let has_files = copied(&harness, &preview)[0].starts_with("/srv/shop/files to");
+        let sentence =
+            "path /srv/shop/files is not copied, as `web` writes to it and has no `x-fizz.mask`";
+        let is_named = harness.view().data_left_out(&preview).contains(&sentence.to_owned());
+        assert_eq!((has_files, is_named), (is_copied, !is_copied), "{mount}");
+    }
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn a_preview_starts_on_a_masked_copy_and_gets_a_fresh_one_on_request() {
     assert_eq!(site.exec(&preview, "web", "ls /data"), "");
     assert_is_of_one_moment(&site, &preview);
     let log = shop.run(&["git", "logs", &preview]);
-    assert_contains(&log, "volume shop_data is not copied, as no service that writes to it has");
+    assert_contains(&log, "volume shop_data is not copied, as `web` writes to it and has no");
     assert_contains(&log, "has the data of shop as of");
 
     shop.exec("db", "echo secret again >>/left/table");
@@ -122,6 +122,7 @@ fn a_preview_gets_no_data_that_is_not_masked() {
     fill(&site);
     let (preview, detail) = failure_of("feature/fails");
     assert_contains(&detail, "the mask of shop/db has failed: it exited with status 1");
+    assert!(!detail.contains("real"), "the mask's output is shown: {detail}");
 
     shop.repository.commit_compose(&with_database("{command: sleep 1000, timeout: 1s}", "{}"));
     shop.sync();

@@ -7,7 +7,7 @@ use fizz_compose::{host_paths::is_below, lexical, preview::own_name};
 use fizz_model::{
     ProjectName, Slot,
     git::default_folder,
-    spec::{ExtendedProject, VolumeSpec, replica_volume_name},
+    spec::{ExtendedProject, ProjectSpec, ServiceSpec, VolumeSpec, replica_volume_name},
 };
 use fizz_scheduler::MountedData;
 
@@ -43,13 +43,6 @@ impl Selected {
     }
 }
 
-/// Data that services of the origin write to.
-struct Written {
-    data: MountedData,
-    /// Whether one of them has `x-fizz.mask`.
-    is_covered: bool,
-}
-
 impl NodeView {
     /// A sentence about each piece of the origin's data that a preview does not get.
     #[must_use]
@@ -70,29 +63,40 @@ impl NodeView {
         };
         let folder = lexical::clean(&deployment.working_dir);
         let (mut data, mut left_out) = (vec![], self.data_without_names(&origin));
-        let mut lacks_mask = false;
-        for Written { data: written, is_covered } in written_data(&origin).into_values() {
+        let mut unmasked = vec![];
+        for written in written_data(&origin).into_values() {
             let subject = describe_data(&written.name, &written.kind);
-            match select(written, &origin, &folder, preview) {
-                None => {
-                    left_out.push(format!("{subject} is not copied, as it is not below {folder}"))
-                }
-                Some(selected) if is_covered || *includes_unmasked => data.push(selected),
-                Some(_) => {
-                    lacks_mask = true;
-                    left_out.push(format!(
-                        "{subject} is not copied, as no service that writes to it has `x-fizz.mask`"
-                    ));
-                }
+            let Some(selected) = select(written, &origin, &folder, preview) else {
+                left_out.push(format!("{subject} is not copied, as it is not below {folder}"));
+                continue;
+            };
+            match self.why_unmasked(&origin, &selected.name).filter(|_| !includes_unmasked) {
+                Some(why) => unmasked.push(format!("{subject} is not copied, as {why}")),
+                None => data.push(selected),
             }
         }
-        if data.is_empty() && lacks_mask {
+        if let Some(first) = unmasked.first().filter(|_| data.is_empty()) {
             return Err(CopyObstacle::Permanent(format!(
-                "`{project}` has no service with data and `x-fizz.mask`, so the preview could get none of its data\n  \
-                 hint: deploy `{project}` with a mask, or run `fizz git add` with `--unmasked-previews`"
+                "the preview could get none of the data of `{project}`: {first}\n  \
+                 hint: deploy `{project}` with masks, or run `fizz git add` with `--unmasked-previews`"
             )));
         }
+        left_out.append(&mut unmasked);
         Ok(Selection { origin, data: without_inner_paths(data), left_out })
+    }
+
+    /// Data counts as masked only if each service that writes to it, or to a path inside it, is one of the origin with
+    /// `x-fizz.mask`. Otherwise the `mask: none` of a web server would release a database whose volume it also mounts.
+    fn why_unmasked(&self, origin: &ExtendedProject, name: &str) -> Option<String> {
+        let others = self.projects.values().filter(|project| project.name != origin.name);
+        for project in others {
+            if project.services.values().any(|service| writes_within(service, project, name)) {
+                return Some(format!("the project `{}` also writes to it", project.name));
+            }
+        }
+        let mut writers = origin.services.values().filter(|it| writes_within(it, origin, name));
+        let writer = writers.find(|service| origin.extension.of(&service.name).mask.is_none())?;
+        Some(format!("`{}` writes to it and has no `x-fizz.mask`", writer.name))
     }
 
     /// Whether the origin of a preview runs a migration, of which a copy would have only a part.
@@ -126,19 +130,21 @@ impl NodeView {
 }
 
 /// The data that a project's services write to, without scratch data and without what is derived from other data.
-fn written_data(project: &ExtendedProject) -> BTreeMap<String, Written> {
+fn written_data(project: &ExtendedProject) -> BTreeMap<String, MountedData> {
     let mut all = BTreeMap::new();
     for service in project.services.values() {
         for data in data_of(service, project).filter(|data| data.is_written && data.is_recorded()) {
-            if project.volume_named(&data.name).is_some_and(|it| it.x_fizz.derived_from.is_some()) {
-                continue;
+            if project.volume_named(&data.name).is_none_or(|it| it.x_fizz.derived_from.is_none()) {
+                all.entry(data.name.clone()).or_insert(data);
             }
-            let written =
-                all.entry(data.name.clone()).or_insert(Written { data, is_covered: false });
-            written.is_covered |= project.extension.of(&service.name).mask.is_some();
         }
     }
     all
+}
+
+/// Whether a service may write to a volume, or at or below a path.
+fn writes_within(service: &ServiceSpec, project: &ProjectSpec, name: &str) -> bool {
+    data_of(service, project).any(|data| data.is_written && is_below(&data.name, name))
 }
 
 /// `None` for a path outside the origin's folder, which has no counterpart in the preview.
