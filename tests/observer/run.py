@@ -21,6 +21,7 @@ from outages import Outage, measure
 from plan import Action, Plan, Step, assignments
 from premises import Premises
 from recovery import audit, recover
+from stalls import step_deadline
 from strike import strike
 from table import Skipped
 
@@ -132,6 +133,11 @@ def play(shop: Premises, plan: Plan, outcome: Outcome, deadline: float, reports_
 
 
 def take_step(shop: Premises, step: Step, seed: int) -> Refused | None:
+    with step_deadline(shop.judge, shop.journal):
+        return carry_out(shop, step, seed)
+
+
+def carry_out(shop: Premises, step: Step, seed: int) -> Refused | None:
     require(shop, step.action)
     if step.fault and not is_possible(shop, step.fault):
         step = step.without_fault()
