@@ -32,6 +32,12 @@ class Cluster:
         containers = self.fizz.query("-p", self.project, "ps") or []
         return [it for it in containers if it["service"] == service and it["state"] in ("running", "healthy")]
 
+    def history(self) -> list[dict]:
+        return self.fizz.query("-p", self.project, "history") or []
+
+    def newest_version(self) -> int:
+        return max((it["version"] for it in self.history()), default=0)
+
     def volumes(self) -> list[dict]:
         return self.fizz.query("volume", "ls") or []
 

@@ -145,6 +145,11 @@ class Installation(Premises):
         self.version = version
         self.fizz.must("up", "--wait", *options, node=node)
 
+    def roll_back_to(self, number: int) -> None:
+        """Undoes the update after this version of the history. If the version kept crashing, the operator must name it."""
+        is_marked = any(it["version"] == number and it.get("result") == "crashing" for it in self.cluster.history())
+        self.fizz.must("-p", self.project, "rollback", *([self.project, number] if is_marked else []))
+
     def deploy_without_data(self, version: Version) -> None:
         """Starts again after the operator has deleted the volumes."""
         self.deploy(version)

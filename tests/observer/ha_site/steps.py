@@ -26,11 +26,12 @@ def up(site: Site, change: str) -> None:
 @step(2, on="site", what=("web", "db"))
 def rollback(site: Site, what: str) -> None:
     earlier = site.version
+    number = site.cluster.newest_version()
     site.deploy(with_new_revisions(site, [what]))
     site.settles()
     site.edit_file(earlier)
     site.version = earlier
-    replace_servers(site, [what], lambda: site.fizz.must("rollback"))
+    replace_servers(site, [what], lambda: site.roll_back_to(number))
     site.expect_version()
 
 

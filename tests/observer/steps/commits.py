@@ -110,10 +110,11 @@ def rollback_commit(shop: Installation, then: str) -> None:
     """The operator's rollback stays until a commit changes the project, or the operator ends it."""
     shop.source.follow()
     previous = shop.version
+    number = shop.cluster.newest_version()
     deploy_next_commit(shop)
     pushed = shop.version
     shop.version = previous
-    shop.fizz.must("-p", shop.project, "rollback")
+    shop.roll_back_to(number)
     with nothing_deployed(shop, "an unrelated commit after `fizz rollback`"):
         push_note(shop)
         with shop.exposed():

@@ -20,9 +20,10 @@ def up(shop: Shop, change: str) -> None:
 
 @step(2, on="shop", migration=("fails", "succeeds"))
 def rollback(shop: Shop, migration: str) -> None:
+    number = shop.cluster.newest_version()
     with shop.exposed():
         try_update(shop, migration)
-        shop.fizz.must("rollback")
+        shop.roll_back_to(number)
     shop.expect_version()
 
 
