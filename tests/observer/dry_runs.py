@@ -65,7 +65,9 @@ class DryRuns:
         if plan.status == 0 and result.status == 0:
             self.expect_containers(command, plan, containers, node)
             self.expect_revisions(plan, revisions, node)
-            self.expect_data_and_nodes(plan, node)
+            # A refresh makes volumes of the same names again, so its step looks at their files.
+            if command != "git refresh":
+                self.expect_data_and_nodes(plan, node)
         elif plan.status == 1 and result.status == 0:
             self.note_wrong_refusal(command, plan)
         elif plan.status == 0 and were_refused(requests) and self.fizz.run(dry_words, node, stdin, seconds).status == 0:

@@ -32,7 +32,7 @@ def preview(shop: Installation, end: str, data: str) -> None:
             source.sync()
         shop.judge.expect(5, lambda: have_all_started(shop), "not every branch has a running preview")
         if data == "copy":
-            shop.fizz.must("git", "refresh", running(shop)[0])
+            refresh(shop, running(shop)[0])
         for project in running(shop):
             expect_nothing_stolen(shop, project)
             expect_data(shop, project, data)
@@ -87,6 +87,14 @@ def have_all_started(shop: Installation) -> bool:
         if state == "failed" and shop.has_fault:
             shop.fizz.ask("git", "sync", "--detach", project)
     return len(running(shop)) == len(BRANCHES)
+
+
+def refresh(shop: Installation, project: str) -> None:
+    in_preview = ("-p", project, "exec", "-T", "web")
+    shop.fizz.ask(*in_preview, "touch", "/data/.before-refresh")
+    shop.fizz.must("git", "refresh", project)
+    if ".before-refresh" in shop.fizz.ask(*in_preview, "ls", "-A", "/data").stdout:
+        raise Violation(5, f"the preview {project} has kept its data through a refresh")
 
 
 def expect_data(shop: Installation, project: str, data: str) -> None:
