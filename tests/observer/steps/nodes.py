@@ -1,12 +1,12 @@
 """Maintenance of the machines."""
 
-import shutil
 import time
 
 from application import MEMBER_VOLUME
 from image import load_image
 from installation import Installation
 from judge import Violation, stretched
+from programs import execute
 from shop import Shop
 from table import ROLES, Skipped, step
 
@@ -80,7 +80,9 @@ def reboot_in_turn(shop: Installation, first: str, count: int) -> None:
 @step(1, needs=("cluster", "cluster upgrade"))
 def cluster_upgrade(shop: Installation) -> None:
     """Bytes at the end of the program make it another one."""
-    program = shutil.copy(shop.lab.fizz, shop.lab.dir / "upgrade")
+    program = shop.lab.dir / "upgrade"
+    # With its symbols, a debug build is larger than an upgrade may be.
+    execute("strip", "-o", program, shop.lab.fizz)
     with open(program, "a") as file:
         file.write(f"upgrade {next(shop.numbers)}")
     before = {server for kind in shop.server_counts() for server in shop.servers.of_kind(kind)}
