@@ -10,7 +10,7 @@ from lab import Lab
 from programs import LabError, execute
 
 IMAGE = "shop:1"
-APPLETS = "cat chown cp mkdir mv rm sh sleep su sync true wget".split()
+APPLETS = "cat chown cp ls mkdir mv rm sh sleep su sync touch true wc wget".split()
 POSTGRES_PROGRAMS = "initdb pg_ctl pg_dump pg_dumpall pg_isready postgres psql".split()
 FILES = {
     "etc/passwd": "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\n",

@@ -91,14 +91,18 @@ def have_all_started(shop: Installation) -> bool:
 
 def refresh(shop: Installation, project: str) -> None:
     in_preview = ("-p", project, "exec", "-T", "web")
-    shop.fizz.ask(*in_preview, "touch", "/data/.before-refresh")
+    # Without a fault, a command that fails must not pass for a file that is gone.
+    run = shop.fizz.ask if shop.has_fault else shop.fizz.must
+    run(*in_preview, "touch", "/data/.before-refresh")
     shop.fizz.must("git", "refresh", project)
-    if ".before-refresh" in shop.fizz.ask(*in_preview, "ls", "-A", "/data").stdout:
+    if ".before-refresh" in run(*in_preview, "ls", "-A", "/data").stdout:
         raise Violation(5, f"the preview {project} has kept its data through a refresh")
 
 
 def expect_data(shop: Installation, project: str, data: str) -> None:
     found = shop.fizz.ask("-p", project, "exec", "-T", "web", "cat", "/data/found").stdout.strip()
+    if not found and not shop.has_fault:
+        raise Violation(5, f"the preview {project} is current, but does not say what it has found")
     if found == "0" and data == "copy":
         raise Violation(5, f"the preview {project} has started empty instead of on a copy")
     if found not in ("", "0") and data == "empty":
