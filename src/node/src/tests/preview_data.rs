@@ -1,6 +1,6 @@
 //! Which data a preview gets, and what its masks can reach. No daemon makes the copies here.
 
-use std::assert_matches;
+use std::{assert_matches, collections::BTreeSet};
 
 use fizz_cluster::state::{DataOrigin, PreviewCopyStage};
 use fizz_model::{
@@ -29,11 +29,15 @@ fn bind(path: &str, read_only: bool) -> Value {
 }
 
 fn deploy(harness: &mut Harness, mask: Option<Value>) {
-    deploy_with_web(harness, mask, volume("uploads"));
+    deploy_beside_db(harness, mask, web_with(&volume("uploads")));
 }
 
-/// `web` has no mask.
-fn deploy_with_web(harness: &mut Harness, mask: Option<Value>, mount_of_web: Value) {
+/// A service without a mask.
+fn web_with(mount: &Value) -> Value {
+    json!({"web": {"image": "web", "volumes": [mount]}})
+}
+
+fn deploy_beside_db(harness: &mut Harness, mask: Option<Value>, mut services: Value) {
     let mounts = json!([
         volume("data"),
         volume("cache"),
@@ -47,7 +51,7 @@ fn deploy_with_web(harness: &mut Harness, mask: Option<Value>, mount_of_web: Val
     if let Some(mask) = mask {
         db["x-fizz"] = json!({"mask": mask});
     }
-    let services = json!({"db": db, "web": {"image": "web", "volumes": [mount_of_web]}});
+    services["db"] = db;
     let deployed = harness.deploy(services, |request| {
         request.working_dir = "/srv/shop".to_owned();
         request.model["volumes"] = json!({
@@ -113,13 +117,41 @@ fn data_is_left_out_if_any_of_its_writers_has_no_mask() {
         (bind("/srv/shop/files-of-web", false), true),
     ] {
         let (mut harness, preview) = with_origin(false, Some(json!("none")));
-        deploy_with_web(&mut harness, Some(json!("none")), mount.clone());
+        deploy_beside_db(&mut harness, Some(json!("none")), web_with(&mount));
         request_copy(&mut harness, &preview);
         let has_files = copied(&harness, &preview)[0].starts_with("/srv/shop/files to");
         let sentence =
             "path /srv/shop/files is not copied, as `web` writes to it and has no `x-fizz.mask`";
         let is_named = harness.view().data_left_out(&preview).contains(&sentence.to_owned());
         assert_eq!((has_files, is_named), (is_copied, !is_copied), "{mount}");
+    }
+}
+
+#[test]
+fn a_service_with_volumes_from_needs_a_mask_and_is_paused() {
+    let heir = |lender: &str, x_fizz: Value| json!({"image": "heir", "volumes_from": [lender], "x-fizz": x_fizz});
+    let none = || json!({"mask": "none"});
+    for (services, outcome) in [
+        (json!({"a": heir("db:ro", json!({}))}), Ok("db")),
+        (json!({"a": heir("b", none()), "b": heir("db:rw", none())}), Ok("a b db")),
+        (json!({"a": heir("b", json!({})), "b": heir("db", none())}), Err("`a` writes to it")),
+        (json!({"a": heir("db", json!({"mask": {"command": "mask"}}))}), Err("`volumes_from`")),
+    ] {
+        let (mut harness, preview) = with_origin(false, Some(json!("none")));
+        deploy_beside_db(&mut harness, Some(json!("none")), services);
+        match outcome {
+            Ok(expected) => {
+                request_copy(&mut harness, &preview);
+                let writers = harness.view().copy_work(&preview).unwrap().writers;
+                let names: BTreeSet<&str> =
+                    writers.iter().map(|it| it.service.service.as_str()).collect();
+                assert_eq!(names, expected.split(' ').collect());
+            }
+            Err(cause) => assert_matches!(
+                harness.view().plan_copy(&preview, WallTime(1)),
+                Err(CopyObstacle::Permanent(why)) if why.contains(cause)
+            ),
+        }
     }
 }
 

@@ -11,6 +11,7 @@ mod plan;
 mod requests;
 mod selection;
 mod work;
+mod writers;
 
 use fizz_cluster::state::{
     ClusterState, DataCondition, DataOrigin, PreviewCopyKey, PreviewCopyRecord, PreviewCopyStage,

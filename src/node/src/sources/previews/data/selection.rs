@@ -7,11 +7,11 @@ use fizz_compose::{host_paths::is_below, lexical, preview::own_name};
 use fizz_model::{
     ProjectName, Slot,
     git::default_folder,
-    spec::{ExtendedProject, ProjectSpec, ServiceSpec, VolumeSpec, replica_volume_name},
+    spec::{ExtendedProject, Mask, VolumeSpec, replica_volume_name},
 };
 use fizz_scheduler::MountedData;
 
-use super::{CopyObstacle, awaited_origin};
+use super::{CopyObstacle, awaited_origin, writers::writers_of};
 use crate::{NodeView, data::users::data_of, describe_data};
 
 /// What a preview gets of its origin's data.
@@ -88,15 +88,23 @@ impl NodeView {
     /// Data counts as masked only if each service that writes to it, or to a path inside it, is one of the origin with
     /// `x-fizz.mask`. Otherwise the `mask: none` of a web server would release a database whose volume it also mounts.
     fn why_unmasked(&self, origin: &ExtendedProject, name: &str) -> Option<String> {
+        let is_within = |data: &str| is_below(data, name);
         let others = self.projects.values().filter(|project| project.name != origin.name);
         for project in others {
-            if project.services.values().any(|service| writes_within(service, project, name)) {
+            if !writers_of(project, is_within).is_empty() {
                 return Some(format!("the project `{}` also writes to it", project.name));
             }
         }
-        let mut writers = origin.services.values().filter(|it| writes_within(it, origin, name));
-        let writer = writers.find(|service| origin.extension.of(&service.name).mask.is_none())?;
-        Some(format!("`{}` writes to it and has no `x-fizz.mask`", writer.name))
+        writers_of(origin, is_within).into_iter().find_map(|writer| {
+            let service = &writer.service.name;
+            match origin.extension.of(service).mask {
+                None => Some(format!("`{service}` writes to it and has no `x-fizz.mask`")),
+                Some(Mask::Job(_)) if writer.is_indirect => Some(format!(
+                    "`{service}` gets it through `volumes_from`, which its mask can't use; list it under `volumes`"
+                )),
+                Some(Mask::Job(_) | Mask::NotNeeded) => None,
+            }
+        })
     }
 
     /// Whether the origin of a preview runs a migration, of which a copy would have only a part.
@@ -140,11 +148,6 @@ fn written_data(project: &ExtendedProject) -> BTreeMap<String, MountedData> {
         }
     }
     all
-}
-
-/// Whether a service may write to a volume, or at or below a path.
-fn writes_within(service: &ServiceSpec, project: &ProjectSpec, name: &str) -> bool {
-    data_of(service, project).any(|data| data.is_written && is_below(&data.name, name))
 }
 
 /// `None` for a path outside the origin's folder, which has no counterpart in the preview.

@@ -5,11 +5,8 @@ use fizz_cluster::state::PreviewCopyKey;
 use fizz_compose::host_paths::is_below;
 use fizz_model::{ObservedContainer, ProjectName, ServiceKey, Slot, WallTime};
 
-use super::{CopyObstacle, pending_part};
-use crate::{
-    NodeView,
-    data::{records::data_key, users::data_of},
-};
+use super::{CopyObstacle, pending_part, writers::writers_of};
+use crate::{NodeView, data::records::data_key};
 
 /// This node's part of the copy for a preview.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,23 +126,11 @@ impl NodeView {
     fn writing_services(&self, name: &str) -> Vec<ServiceKey> {
         let mut keys = vec![];
         for project in self.projects.values() {
-            let services = || project.services.values();
-            let direct = services().filter(|service| {
-                data_of(service, project).any(|data| {
-                    data.is_written && (is_below(&data.name, name) || is_below(name, &data.name))
-                })
-            });
-            let direct: Vec<&str> = direct.map(|service| service.name.as_str()).collect();
-            for service in services() {
-                let sources = service.container.volumes_from.iter();
-                let mut names = sources.filter_map(|source| source.split(':').next());
-                if direct.contains(&service.name.as_str()) || names.any(|it| direct.contains(&it)) {
-                    keys.push(ServiceKey {
-                        project: project.name.clone(),
-                        service: service.name.clone(),
-                    });
-                }
-            }
+            let writers = writers_of(project, |data| is_below(data, name) || is_below(name, data));
+            keys.extend(writers.into_iter().map(|writer| ServiceKey {
+                project: project.name.clone(),
+                service: writer.service.name.clone(),
+            }));
         }
         keys
     }
