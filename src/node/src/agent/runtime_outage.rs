@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{ContainerReason, Outage};
-use fizz_model::{ContainerEvent, ContainerId, ServiceKey, WallTime};
+use fizz_cluster::state::{ContainerReason, ContainerRecord, Outage};
+use fizz_model::{ContainerEvent, ContainerId, WallTime};
 
 use super::{
     ContainerAgent,
@@ -25,7 +25,7 @@ impl ContainerAgent {
         store.host.runtime.mark_unavailable();
         let failed = store.state.containers().filter(|container| {
             let is_local_replica = container.node == store.me && container.one_off.is_none();
-            is_local_replica && container.state.is_up() && may_fail_over(store, &container.service)
+            is_local_replica && container.state.is_up() && may_fail_over(store, container)
         });
         let failed: Vec<ContainerId> = failed.map(|container| container.id).collect();
         for id in failed {
@@ -59,9 +59,10 @@ impl ContainerAgent {
     }
 }
 
-/// Whether other nodes may take over a service's replicas: their data is not on this node, and the service is
-/// neither global nor a singleton. Nor is it a migration, which may complete unseen, and must not run twice.
-fn may_fail_over(store: &Store, key: &ServiceKey) -> bool {
+/// Whether another node may take over a container's replica: its data is not on this node, and the service is
+/// neither global nor a singleton. Nor is it a migration of any version, which may still run, or complete unseen.
+fn may_fail_over(store: &Store, container: &ContainerRecord) -> bool {
+    let key = &container.service;
     let rules = store.projects.rules_of(key);
     // The replicated record is used instead of `store.host.advertised_inventory`, which is incomplete after a restart
     // until the runtime has listed its resources.
@@ -73,7 +74,8 @@ fn may_fail_over(store: &Store, key: &ServiceKey) -> bool {
     });
     let is_global =
         store.projects.spec_of(key).is_none_or(|service| service.deploy.mode.is_global());
-    let is_job = store.projects.spec_of(key).is_some_and(|it| it.deploy.mode.is_job());
-    let is_migration = !is_job && store.projects.is_awaited_to_complete(key);
+    let project = store.projects.get(&key.project);
+    let is_migration =
+        project.is_some_and(|it| it.version.migrations.has_container(&store.state, container));
     !has_local_data && !is_global && !is_migration && !store.projects.is_singleton(key)
 }

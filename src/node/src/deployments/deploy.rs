@@ -29,6 +29,7 @@ use super::{
     lookup::{dependents_by_job, refuse_during_removal},
     mesh::can_use_mesh,
     novelty::{Novelty, keep_services},
+    orphaned_migrations::take_unfinished_migrations,
     placement_checks::check_placement,
     planned_members::{choose_nodes_for_members, group_warnings, scaling_warnings},
     planned_services::{planned_service, planned_services},
@@ -116,9 +117,10 @@ pub(crate) fn deploy(
     }
     // These can run only on the node that has their data or their built image.
     let node_bound_services = node_bound_services(store, &parsed, &selected, request);
-    let (orphans, mut removed) =
+    let (mut orphans, mut removed) =
         orphans(store, project, &request.disabled_by_profile, request.remove_orphans);
     removed.extend(obsolete_init_containers(store, project, &selected));
+    removed.extend(take_unfinished_migrations(store, &name, &selected, &mut orphans));
     let (networks, volumes) = new_networks_and_volumes(store, project);
     let next = NextVersion::new(store, project, &request.disabled_by_profile, &decisions, &removed);
     let takeovers = next.takeovers();

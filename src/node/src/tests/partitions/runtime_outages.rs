@@ -1,5 +1,6 @@
 //! Nodes that are alive while their container runtime does not answer.
 
+use fizz_cluster::state::EncodingVersion;
 use serde_json::json;
 
 use super::{cluster::Cluster, others};
@@ -47,6 +48,45 @@ fn containers_fail_over_after_a_long_runtime_outage_and_are_removed_when_it_ends
     cluster.advance(30_000);
     let [new_node] = cluster.running()[..] else { panic!("{}", cluster.describe()) };
     assert_ne!(new_node, node);
+}
+
+#[test]
+fn no_migration_starts_beside_one_whose_runtime_is_down() {
+    let with_migration = |name: &str, mode: &str| {
+        let awaited =
+            json!({name: {"condition": "service_completed_successfully", "required": true}});
+        json!({
+            name: {"image": name, "network_mode": "none", "deploy": {"mode": mode}},
+            "web": {"image": "web", "network_mode": "none", "depends_on": awaited},
+        })
+    };
+    for mode in ["replicated", "replicated-job"] {
+        for next_migration in [None, Some("schema")] {
+            let mut cluster = Cluster::new(3);
+            for node in 0..3 {
+                cluster.upgrade(node, EncodingVersion::NEWEST);
+            }
+            cluster.advance(15_000);
+            cluster.up(0, with_migration("migrate", mode));
+            cluster.advance(6_000);
+            let [node] = cluster.running()[..] else { panic!("{}", cluster.describe()) };
+            if let Some(name) = next_migration {
+                cluster.up(0, with_migration(name, mode));
+                cluster.advance(6_000);
+            }
+            cluster.lose_runtime(node);
+            cluster.advance(600_000);
+            assert_eq!(cluster.start_count(), 1, "{mode}: {}", cluster.describe());
+
+            cluster.restore_runtime(node);
+            cluster.advance(6_000);
+            assert_eq!((cluster.running(), cluster.start_count()), (vec![node], 1), "{mode}");
+            cluster.complete_containers(node);
+            cluster.advance(30_000);
+            let next = (cluster.running().len(), cluster.start_count());
+            assert_eq!(next, (1, 2), "{mode}: {}", cluster.describe());
+        }
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A migration ends by itself, and the earlier version stays as it is until the migrations have completed.
 
+use fizz_model::ServiceName;
 use serde_json::json;
 
 use super::{KINDS, Kind, Shop, rollbacks::roll_back_without_migrations};
@@ -99,6 +100,33 @@ fn a_queued_migration_never_runs_once_a_later_version_has_dropped_it() {
             assert_eq!(shop.running(), "db migrate:4 web:1 worker:1", "{kind:?} {index}");
             shop.end_migration(0);
             assert_eq!((shop.running().as_str(), shop.stage()), ("db web:4 worker:4", None));
+        }
+    }
+}
+
+#[test]
+fn an_unfinished_migration_retires_even_if_other_orphans_stay() {
+    for kind in [Kind::PreDeploy, Kind::Dependency] {
+        for is_finished in [false, true] {
+            let mut shop = migrating(kind);
+            if is_finished {
+                shop.end_migration(0);
+            }
+            shop.kind = Kind::PreStart;
+            let mut services = shop.services(3);
+            services.as_object_mut().unwrap().remove("worker");
+            let plan = shop.harness.deploy(services, |_| ()).unwrap();
+            let orphans = Vec::from_iter(plan.orphans.iter().map(ServiceName::as_str)).join(" ");
+            assert_eq!(orphans, if is_finished { "migrate worker" } else { "worker" }, "{kind:?}");
+            shop.settle();
+            if !is_finished {
+                assert_eq!(shop.running(), MIGRATING, "{kind:?}");
+                shop.harness.exit_container("shop-migrate-1", 0);
+                shop.settle();
+            }
+            assert!(shop.running().starts_with("db migrate:3 web"), "{kind:?}");
+            shop.end_migration(0);
+            assert_eq!(shop.running(), "db web:3 worker:2", "{kind:?}");
         }
     }
 }
