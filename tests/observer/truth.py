@@ -43,12 +43,17 @@ class Truth:
             status = self.cluster.fizz.ask("status").stdout.strip()
             if began != self.customer.last_success():
                 continue
-            # What the operator has stopped or removed is no problem, but it must not count as ready.
-            is_named = self.is_outage_planned and re.search(r"^stopped |\b0 of 0 services", status, re.MULTILINE)
-            if ALL_RIGHT in status and not is_named:
+            if ALL_RIGHT in status and not (self.is_outage_planned and self.shows_site_as_absent(status)):
                 raise Violation(3, f"requests have failed for {time.time() - began:.0f} s, yet status says: {status}")
             if not self.is_outage_planned and RELAPSE_SECONDS < began - self.paged_outage_ended:
                 self.unpaged_outage = self.unpaged_outage or began
+
+    def shows_site_as_absent(self, status: str) -> bool:
+        """What the operator has stopped or removed is no problem, but it must not count as ready."""
+        if re.search(r"^stopped |\b0 of 0 services", status, re.MULTILINE):
+            return True
+        # `fizz down` leaves the service of an inactive profile.
+        return "1 of 1 service ready" in status and not self.cluster.running("web")
 
     def expect_page(self) -> None:
         """Called once the faults have ended, so that the receiver is reachable."""
