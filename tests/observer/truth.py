@@ -16,6 +16,8 @@ QUIET_SECONDS = 120
 REPORT_SECONDS = 70
 # An outage that begins this soon after another one continues it, as the alert is still open.
 RELAPSE_SECONDS = 30
+# The manual says that a version counts as crashing until it has run for ten minutes. Its last restart may wait for a minute.
+PROBATION_SECONDS = 11 * 60
 # The alerts that tell the operator that visitors get errors.
 OUTAGE_KINDS = ("route_failing", "service_down")
 # The services that a request needs.
@@ -33,6 +35,7 @@ class Truth:
         self.is_outage_planned = False
         self.unpaged_outage: float | None = None
         self.paged_outage_ended = 0.0
+        self.crashes_ended = 0.0
 
     def watch(self) -> None:
         while True:
@@ -69,8 +72,12 @@ class Truth:
         self.unpaged_outage = None
 
     def problems(self) -> list[dict]:
-        """Leaves out the notices, which are about the past."""
-        return [problem for problem in self.cluster.problems() if "alert ack" not in problem["hint"]]
+        return [problem for problem in self.cluster.problems() if not self.is_about_the_past(problem)]
+
+    def is_about_the_past(self, problem: dict) -> bool:
+        """True for a notice, and for a version whose crashes the observer has caused and ended only recently."""
+        is_on_probation = problem["kind"] == "version_crashing" and time.time() < self.crashes_ended + PROBATION_SECONDS
+        return is_on_probation or "alert ack" in problem["hint"]
 
     def reports_problem(self, unless: Callable[[], bool] = lambda: False) -> bool:
         """Waits for a new problem. One that may be left from an earlier step counts only if it is still there in the end."""

@@ -1,6 +1,7 @@
 """What is still broken when a step begins, since that is when people deploy a fix or roll back."""
 
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -48,6 +49,7 @@ def crashing_service(shop: Installation) -> Iterator[None]:
     finally:
         step_ended.set()
         thread.join()
+        shop.truth.crashes_ended = time.time()
 
 
 @breakage(1, before=("up", "rollback-with-data", "backup", "restore", "down", "rebuild"))
