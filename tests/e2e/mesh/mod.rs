@@ -21,7 +21,7 @@ use fizz_cluster::topology::{AddressLayout, Mesh, MeshNode};
 use fizz_model::{ClusterId, NodeId, PublicKey, WallTime};
 use fizz_network::{
     NetworkError,
-    wireguard::{ApplyResult, Device, Driver, SelectedDevice, select_device},
+    wireguard::{ApplyResult, DesiredDevice, Device, Driver, SelectedDevice, select_device},
 };
 use nix::sys::{
     signal::{Signal, kill},
@@ -163,6 +163,22 @@ async fn adding_and_removing_address_blocks_of_a_peer_loses_no_packets() {
     let after = host1.peer(2).await;
     let (WallTime(first), WallTime(last)) = (before.handshake.unwrap(), after.handshake.unwrap());
     assert!(last.abs_diff(first) < 1_000, "there was another handshake");
+}
+
+#[tokio::test]
+async fn a_new_key_keeps_the_link_and_its_process() {
+    let testbed = MeshTestbed::new(2);
+    testbed.join(&[1, 2]).await;
+    let host1 = &testbed.hosts[&1];
+    let before = (host1.pid(), host1.ifindex());
+    let mesh = mesh(1, &[1, 2]);
+    for id in (3..100).chain([1]) {
+        let secret = secret(id);
+        let desired = DesiredDevice { secret: &secret, ..host1.desired_device(&mesh) };
+        assert!(!host1.device().ensure(&host1.net.open(), &desired).await.unwrap().created);
+    }
+    wait_until(async || host1.reaches(2)).await;
+    assert_eq!((host1.pid(), host1.ifindex()), before);
 }
 
 #[tokio::test]

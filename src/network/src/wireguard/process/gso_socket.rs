@@ -10,6 +10,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use gotatun::{
@@ -23,7 +24,7 @@ use nix::{
     libc,
     sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg},
 };
-use tokio::io::Interest;
+use tokio::{io::Interest, time::sleep};
 
 /// The size of the socket's buffer in each direction, if the kernel allows it.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
@@ -33,6 +34,10 @@ const SEGMENTS_MAX: usize = 60;
 
 /// The most bytes in one buffer, which must fit into one packet beside its headers.
 const PAYLOAD_BYTES_MAX: usize = 65_000;
+
+/// The tasks of a replaced device close its socket a moment after it has stopped.
+const BIND_RETRIES: u32 = 100;
+const BIND_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Binds sockets with segmentation offload.
 pub(super) struct GsoSocketFactory;
@@ -57,7 +62,15 @@ impl UdpTransportFactory for GsoSocketFactory {
             recv_buffer_size: Some(SOCKET_BUFFER_BYTES),
             send_buffer_size: Some(SOCKET_BUFFER_BYTES),
         };
-        let (socket, receiver) = factory.bind(params).await?;
+        let mut bound = factory.bind(params).await;
+        for _ in 0..BIND_RETRIES {
+            if !bound.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
+                break;
+            }
+            sleep(BIND_RETRY_DELAY).await;
+            bound = factory.bind(params).await;
+        }
+        let (socket, receiver) = bound?;
         Ok((Sender { socket, supports_gso: Arc::new(AtomicBool::new(true)) }, receiver))
     }
 }

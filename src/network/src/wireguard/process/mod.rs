@@ -11,6 +11,7 @@ mod gso_socket;
 mod local_addresses;
 mod offload;
 mod tun;
+mod tunnel;
 
 use std::{
     fs::{self, Permissions},
@@ -26,7 +27,7 @@ use fizz_model::{PublicKey, WallTime};
 use futures_util::future::join_all;
 use gotatun::{
     device::{
-        self, Device, DeviceBuilder,
+        self, Device,
         configure::{DeviceRead, DeviceWrite, PeerStats},
     },
     x25519,
@@ -51,8 +52,8 @@ use super::{
     diff::{Change, DeviceStatus, PeerChange, PeerUpdate},
     uapi::{self, MESSAGE_BYTES_MAX, Request},
 };
-use gso_socket::GsoSocketFactory;
-use tun::{Reader, Tun, Writer};
+use tun::Tun;
+use tunnel::Transports;
 
 /// The most worker threads: more would only wait for one another.
 const THREADS_MAX: usize = 4;
@@ -70,8 +71,6 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long sending the first packet of a handshake may take.
 const HANDSHAKE_SEND_TIMEOUT: Duration = Duration::from_millis(20);
-
-type Transports = (GsoSocketFactory, Writer, Reader);
 
 /// Runs the device until its link is removed.
 pub fn serve(name: &str, control: &Path) -> ExitCode {
@@ -104,10 +103,7 @@ async fn run(name: &str, control: &Path) -> io::Result<()> {
     let tun = Tun::new(name).map_err(|error| {
         io::Error::new(error.kind(), format!("can't create the TUN device: {error}"))
     })?;
-    let (writer, reader) = tun.start();
-    let device =
-        DeviceBuilder::new().with_udp(GsoSocketFactory).with_ip_pair(writer, reader).build().await;
-    let device = device.map_err(io::Error::other)?;
+    let device = tunnel::start(&tun).await?;
     let listener = bind_socket(control)?;
     info!(name, control = %control.display(), "started");
     let result = serve_device(device, &tun, &listener).await;
@@ -158,7 +154,7 @@ async fn serve_device(
             connection = listener.accept() => {
                 let (stream, _) = connection?;
                 tun.update_mtu()?;
-                match serve_client(&device, stream).await {
+                match serve_client(&mut device, tun, stream).await {
                     Ok(()) => {}
                     Err(RequestError::Client(error)) => warn!(%error, "can't answer a request"),
                     Err(RequestError::Device(error)) => return Err(error),
@@ -184,7 +180,8 @@ impl From<io::Error> for RequestError {
 
 /// Answers the requests of a client until it disconnects.
 async fn serve_client(
-    device: &Device<Transports>,
+    device: &mut Device<Transports>,
+    tun: &Tun,
     mut stream: UnixStream,
 ) -> Result<(), RequestError> {
     // The buffer has its full capacity from the start, as a vector that grows leaves copies of its secrets in memory.
@@ -209,7 +206,7 @@ async fn serve_client(
             Ok(Request::Get) => {
                 uapi::status_text(&device.read(async |device| device_status(device).await).await)
             }
-            Ok(Request::Set(change)) => match apply(device, change).await {
+            Ok(Request::Set(change)) => match apply(device, tun, change).await {
                 Ok(()) => uapi::errno_text(0),
                 Err(error) => {
                     let errno = error.raw_os_error().unwrap_or(libc::EIO);
@@ -238,16 +235,14 @@ async fn with_client_timeout<T>(client: impl Future<Output = io::Result<T>>) -> 
     timeout(CLIENT_TIMEOUT, client).await?
 }
 
-async fn apply(device: &Device<Transports>, change: Change) -> io::Result<()> {
+async fn apply(device: &mut Device<Transports>, tun: &Tun, change: Change) -> io::Result<()> {
     let Change { secret, port, fwmark: _, peers } = change;
     let peers_to_contact = peers_with_toggled_keepalive(&peers);
+    if secret.is_some() || port.is_some() {
+        let secret = secret.map(|secret| x25519::StaticSecret::from(*secret.bytes()));
+        tunnel::replace(device, tun, secret, port).await?;
+    }
     let result = device.write(async |device| {
-        if let Some(secret) = secret {
-            device.set_private_key(x25519::StaticSecret::from(*secret.bytes())).await;
-        }
-        if let Some(port) = port {
-            device.set_listen_port(port);
-        }
         if device.private_key().is_none() && !peers.is_empty() {
             return Err(io::Error::from_raw_os_error(libc::EINVAL));
         }
@@ -256,11 +251,7 @@ async fn apply(device: &Device<Transports>, change: Change) -> io::Result<()> {
         }
         Ok(())
     });
-    match result.await {
-        Ok(changed) => changed?,
-        Err(device::Error::Bind(error, _) | device::Error::IoError(error)) => return Err(error),
-        Err(error) => return Err(io::Error::other(error)),
-    }
+    result.await.map_err(tunnel::io_error)??;
     let handshakes = peers_to_contact.iter().map(|public| device.force_handshake(public));
     // This only waits until the packets are sent. The device handles the responses.
     let _ = timeout(HANDSHAKE_SEND_TIMEOUT, join_all(handshakes)).await;
