@@ -22,8 +22,8 @@ const KNOWN_FAULTS: [KnownFault; 1] = [KnownFault {
     config: "postgres-archiver.py",
     checksum: "ca755db839aa2c65889dee02792a9727a0e9da264fd9a79eb62de6677df26916",
     recipe: "fizz://postgres:1",
-    consequence: "does not notice a damaged backup or a server that accepts no connections, and its import can switch \
-                  off row security",
+    consequence: "does not notice a damaged backup or a server that accepts no connections, its import can switch \
+                  off row security, and its restore can overwrite a tablespace",
     successor: "fizz://postgres:2",
 }];
 
