@@ -166,7 +166,8 @@ class Swarm:
         ]
 
     def remove(self):
-        self.lab.on("a", "docker", "stack", "rm", PROJECT)
+        # Swarm sometimes fails to remove a network whose tasks still stop. The caller asks again until nothing is left.
+        self.lab.on("a", "docker", "stack", "rm", PROJECT, check=False)
 
 
 class Deployment:
