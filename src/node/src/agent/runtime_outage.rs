@@ -74,8 +74,6 @@ fn may_fail_over(store: &Store, container: &ContainerRecord) -> bool {
     });
     let is_global =
         store.projects.spec_of(key).is_none_or(|service| service.deploy.mode.is_global());
-    let project = store.projects.get(&key.project);
-    let is_migration =
-        project.is_some_and(|it| it.version.migrations.has_container(&store.state, container));
+    let is_migration = store.projects.is_migration(&store.state, container);
     !has_local_data && !is_global && !is_migration && !store.projects.is_singleton(key)
 }
