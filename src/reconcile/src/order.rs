@@ -236,12 +236,7 @@ fn namespace_owners(spec: &ServiceSpec) -> Vec<ServiceName> {
 #[must_use]
 pub fn shared_namespace_services(spec: &ServiceSpec) -> Vec<ServiceName> {
     let mut owners = namespace_owners(spec);
-    for entry in &spec.container.volumes_from {
-        let name = entry.strip_prefix("service:").unwrap_or(entry);
-        if !name.starts_with("container:") {
-            owners.extend(name.split(':').next().and_then(|service| service.parse().ok()));
-        }
-    }
+    owners.extend(spec.container.volumes_sources().filter_map(|it| it.service()?.parse().ok()));
     owners
 }
 

@@ -192,9 +192,8 @@ async fn check_containers(
     let mut references = vec![("network_mode", network.cloned())];
     references.push(("ipc", container_name(spec.security.ipc.as_ref())));
     references.push(("pid", container_name(spec.security.pid.as_ref())));
-    let volumes = spec.volumes_from.iter().filter_map(|text| text.strip_prefix("container:"));
-    let volumes = volumes.map(|volume| volume.split(':').next().map(str::to_owned));
-    references.extend(volumes.map(|volume| ("volumes_from", volume)));
+    let containers = spec.volumes_sources().filter(|source| source.is_container);
+    references.extend(containers.map(|source| ("volumes_from", Some(source.name.to_owned()))));
     references.extend(
         spec.external_links
             .iter()

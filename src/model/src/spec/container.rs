@@ -9,6 +9,7 @@ use super::{
     network_mode::{NetworkAttachment, NetworkMode},
     port::PortSpec,
     security::Security,
+    volumes_from::VolumesSource,
 };
 use crate::{Millis, ServiceName};
 
@@ -123,6 +124,11 @@ impl ContainerSpec {
     #[must_use]
     pub fn uses_overlay(&self, project_uses_mesh: bool) -> bool {
         project_uses_mesh && matches!(self.network, NetworkMode::Networks(_))
+    }
+
+    /// The services and containers whose mounts it gets through `volumes_from`.
+    pub fn volumes_sources(&self) -> impl Iterator<Item = VolumesSource<'_>> {
+        self.volumes_from.iter().map(|entry| VolumesSource::parse(entry))
     }
 
     /// Whether two containers of this spec would use the same files, devices or addresses. Volumes that only the image

@@ -25,6 +25,7 @@ mod released;
 mod resource;
 mod security;
 mod volume_backup;
+mod volumes_from;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -63,6 +64,7 @@ pub use security::{DEFAULT_CAPABILITIES, NamespaceMode, Security};
 pub use volume_backup::{
     BackupCommand, BackupCredential, BackupRepository, BackupRepositoryKind, BackupSpec, S3Options,
 };
+pub use volumes_from::VolumesSource;
 pub use x_fizz::{
     Affinity, ConcurrencyPolicy, CronSpec, ExportSpec, IngressSpec, JobSpec, MissedRunPolicy,
     NetworkPartitionMode, ServiceFizzSettings, StandbyCopySpec, VolumeFizzSettings, VolumeSharing,

@@ -131,7 +131,10 @@ fn data_is_left_out_if_any_of_its_writers_has_no_mask() {
 fn a_service_with_volumes_from_needs_a_mask_and_is_paused() {
     let heir = |lender: &str, x_fizz: Value| json!({"image": "heir", "volumes_from": [lender], "x-fizz": x_fizz});
     let none = || json!({"mask": "none"});
+    let mut named = heir("db", none());
+    named["container_name"] = json!("files");
     for (services, outcome) in [
+        (json!({"a": heir("container:files", json!({})), "b": named}), Err("`a` writes to it")),
         (json!({"a": heir("db:ro", json!({}))}), Ok("db")),
         (json!({"a": heir("b", none()), "b": heir("db:rw", none())}), Ok("a b db")),
         (json!({"a": heir("b", json!({})), "b": heir("db", none())}), Err("`a` writes to it")),

@@ -520,20 +520,15 @@ async fn volume_mount(
     Ok(ContainerMount { volume: Some(name), subpath, anonymous: request.key.is_none(), mount })
 }
 
-/// The mounts for `volumes_from`: `container:NAME[:mode]` refers to any container, `[service:]NAME[:mode]` to that of a
-/// service.
+/// The mounts for `volumes_from`.
 async fn volumes_from(
     connection: &Connection,
     request: &CreateContainer,
 ) -> Result<Vec<ContainerMount>, RuntimeError> {
     let mut mounts = Vec::new();
-    for text in &request.spec.volumes_from {
-        let (is_container, rest) = match text.strip_prefix("container:") {
-            Some(rest) => (true, rest),
-            None => (false, text.strip_prefix("service:").unwrap_or(text)),
-        };
-        let (name, mode) = rest.split_once(':').unwrap_or((rest, ""));
-        let id = if is_container {
+    for source in request.spec.volumes_sources() {
+        let name = source.name;
+        let id = if source.is_container {
             container_id(connection, name).await?
         } else {
             let service_container_id =
@@ -546,7 +541,7 @@ async fn volumes_from(
         for mut mount in metadata.mounts.into_iter().filter(|mount| mount.mount["type"] == "bind") {
             // The volume still belongs to the other container.
             mount.anonymous = false;
-            if mode.split(',').any(|option| option == "ro")
+            if source.is_read_only()
                 && let Some(options) = mount.mount["options"].as_array_mut()
             {
                 options.retain(|option| option != "rw");

@@ -271,10 +271,8 @@ impl Service<'_> {
                 return None;
             }
             // A container that only lends its volumes need not run.
-            let lends_volumes = spec.container.volumes_from.iter().any(|entry| {
-                entry.strip_prefix("service:").unwrap_or(entry).split(':').next()
-                    == Some(name.as_str())
-            });
+            let lends_volumes =
+                spec.container.volumes_sources().any(|it| it.service() == Some(name.as_str()));
             let key = ServiceKey { project: self.key.project.clone(), service: spec.name.clone() };
             let should_run = self
                 .view

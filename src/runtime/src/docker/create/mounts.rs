@@ -255,24 +255,26 @@ fn propagation(propagation: Propagation) -> MountBindOptionsPropagationEnum {
     }
 }
 
-/// Converts `volumes_from`: `container:NAME[:mode]` refers to any container, `[service:]NAME[:mode]` to that of a
-/// service.
+/// Converts `volumes_from`. Docker knows only containers, so each service becomes the id of its container.
 fn volumes_from(request: &CreateContainer) -> Result<Vec<String>, RuntimeError> {
     let mut sources = Vec::new();
-    for text in &request.spec.volumes_from {
-        if let Some(container) = text.strip_prefix("container:") {
-            sources.push(container.to_owned());
-            continue;
-        }
-        let service = text.strip_prefix("service:").unwrap_or(text);
-        let (service, mode) = service.split_once(':').unwrap_or((service, ""));
-        let service_container =
-            request.service_containers.iter().find(|(name, _)| name.as_str() == service);
-        let (_, id) = service_container.ok_or_else(|| RuntimeError::NotFound {
-            kind: "container of service",
-            name: service.to_owned(),
-        })?;
-        sources.push(if mode.is_empty() { id.to_string() } else { format!("{id}:{mode}") });
+    for source in request.spec.volumes_sources() {
+        let container = match source.service() {
+            None => source.name.to_owned(),
+            Some(service) => {
+                let found =
+                    request.service_containers.iter().find(|(name, _)| name.as_str() == service);
+                let (_, id) = found.ok_or_else(|| RuntimeError::NotFound {
+                    kind: "container of service",
+                    name: service.to_owned(),
+                })?;
+                id.to_string()
+            }
+        };
+        sources.push(match source.mode {
+            Some(mode) => format!("{container}:{mode}"),
+            None => container,
+        });
     }
     Ok(sources)
 }

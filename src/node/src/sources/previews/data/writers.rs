@@ -1,7 +1,5 @@
 //! Which services may write to the data that a preview copies.
 
-use std::collections::BTreeSet;
-
 use fizz_model::spec::{ProjectSpec, ServiceSpec};
 
 use crate::data::users::data_of;
@@ -21,22 +19,20 @@ pub(super) fn writers_of(project: &ProjectSpec, selects: impl Fn(&str) -> bool) 
     let mut writers = Vec::from_iter(direct.map(|service| Writer { service, is_indirect: false }));
     // A service also passes on the mounts that it has got from another one.
     loop {
-        let known = BTreeSet::from_iter(writers.iter().map(|it| it.service.name.as_str()));
         let next = services().find(|service| {
-            !known.contains(service.name.as_str())
-                && writable_lenders(service).any(|lender| known.contains(lender))
+            writers.iter().all(|it| it.service.name != service.name)
+                && writers.iter().any(|it| has_writable_mounts_of(service, it.service))
         });
         let Some(service) = next else { return writers };
         writers.push(Writer { service, is_indirect: true });
     }
 }
 
-/// The services in `volumes_from` whose mounts stay writable.
-fn writable_lenders(service: &ServiceSpec) -> impl Iterator<Item = &str> {
-    let entries = service.container.volumes_from.iter();
-    entries.filter_map(|entry| {
-        let entry = entry.strip_prefix("service:")?;
-        let (lender, mode) = entry.split_once(':').unwrap_or((entry, "rw"));
-        (mode != "ro").then_some(lender)
+/// Whether a service gets the mounts of `lender` through `volumes_from`, and they stay writable.
+fn has_writable_mounts_of(service: &ServiceSpec, lender: &ServiceSpec) -> bool {
+    let mut sources = service.container.volumes_sources().filter(|it| !it.is_read_only());
+    sources.any(|source| match source.service() {
+        Some(name) => name == lender.name.as_str(),
+        None => lender.container_name.as_ref().is_some_and(|it| it.as_str() == source.name),
     })
 }
