@@ -59,8 +59,8 @@ impl Error {
                 "an administrator can correct that with `fizz console provider add`"
             }
             Self::Unreachable { .. } => {
-                "check that the provider is running, and that the nodes can reach it and trust its certificate; codes \
-                 and access tokens work without it"
+                "check that the provider is running and that the nodes can reach it; if it has its own CA, give that to \
+                 `fizz console provider add --root`; codes and access tokens work without the provider"
             }
             Self::InvalidResponse(_) => {
                 "check that the issuer is the URL of an OpenID Connect provider, and read the provider's log"

@@ -94,7 +94,12 @@ async fn a_provider_that_is_down_lets_nobody_in_and_ends_nothing() {
         .expect_refusal_of(&browser, "can't reach the identity provider at https://127.0.0.1")
         .await;
     let started = console.step("start", json!({"secret": new_secret()})).await;
-    assert!(started.expect_problem(403, "denied").hint.contains("access tokens work without it"));
+    assert!(
+        started
+            .expect_problem(403, "denied")
+            .hint
+            .contains("access tokens work without the provider")
+    );
     assert!(console.access(&secret).await.is_some());
     assert!(console.access(&create_token(&console.harness, "read", &[]).await).await.is_some());
 }
