@@ -17,6 +17,8 @@ use std::{
 use bytes::Bytes;
 use fizz_model::{WallTime, url::percent_encode};
 use futures_util::{StreamExt, TryStreamExt};
+use hyper::{HeaderMap, header::DATE};
+use jiff::fmt::rfc2822::DateTimeParser;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -202,7 +204,8 @@ async fn read_events(
     since: Duration,
 ) -> Result<Vec<Event>, CallError> {
     let filters = json!({"container": [&*id.0], "event": ["start", "kill", "stop"]});
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let own_time = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let now = time_of_engine(own_time, &http_client::ping(&engine.socket).await?);
     let path = format!(
         "/v{}/events?since={}&until={}.{:09}&filters={}",
         engine.api,
@@ -221,6 +224,22 @@ async fn read_events(
     };
     let events: serde_json::Result<Vec<Event>> = events.take_while(|it| !is_cut(it)).collect();
     events.map_err(|error| CallError::failed(format!("invalid response: {error}")))
+}
+
+/// The present time on the clock that has stamped the engine's events. The engine waits for an end in its future, and
+/// leaves out the newest events for one in its past. Its header `Date` has only whole seconds, so `own_time` is preferred
+/// if the two agree.
+fn time_of_engine(own_time: Duration, headers: &HeaderMap) -> Duration {
+    let date = headers.get(DATE).and_then(|date| date.to_str().ok());
+    let date = date.and_then(|date| DateTimeParser::new().parse_timestamp(date).ok());
+    let Some(second) = date.and_then(|date| u64::try_from(date.as_second()).ok()) else {
+        return own_time;
+    };
+    if own_time.as_secs().abs_diff(second) <= 1 {
+        own_time
+    } else {
+        Duration::from_secs(second + 1)
+    }
 }
 
 fn last_run(events: &[Event]) -> LastRun {
@@ -290,6 +309,21 @@ mod tests {
         let ping = || ready(Err(CallError::Unavailable(String::new())));
         assert!(read_with_retries(&are_unreadable, pending, ping).await.is_err());
         assert!(!are_unreadable.load(Ordering::Relaxed));
+    }
+
+    #[test]
+    fn events_are_read_until_the_present_of_the_engine() {
+        let date = HeaderMap::from_iter([(DATE, "Thu, 01 Jan 1970 00:01:40 GMT".parse().unwrap())]);
+        for (own_millis, headers, expected) in [
+            (100_250, &date, 100_250),
+            (99_999, &date, 99_999),
+            (5_000, &date, 101_000),
+            (900_000, &date, 101_000),
+            (900_000, &HeaderMap::new(), 900_000),
+        ] {
+            let time = time_of_engine(Duration::from_millis(own_millis), headers);
+            assert_eq!(time, Duration::from_millis(expected), "{own_millis}");
+        }
     }
 
     #[test]
