@@ -42,6 +42,8 @@ fn the_deployed_service_runs_without_its_files_its_variables_or_a_build() {
         assert_contains(&run(args).expect_err(args), expected);
     }
     assert_contains(&run_in(&shop, "", "-p rusn run web true").unwrap_err(), "is not deployed");
+    assert_contains(&run_in(&shop, "", "logs web").unwrap(), "this folder has no Compose file");
+    assert_contains(&run_in(&shop, "", "-p runs scale web=1").unwrap(), "also set `scale` there");
 
     // A checkout lacks the variable, and its build would fail.
     shop.repository.write("Dockerfile", "FROM busybox\nRUN false\n");

@@ -17,6 +17,8 @@ pub(crate) mod stats;
 pub(crate) mod top;
 pub(crate) mod wait;
 
+use std::collections::BTreeMap;
+
 use fizz_client::Client;
 pub(crate) use fizz_client::containers::{
     belongs_to, init_container_service, is_lost, is_running, list, operation,
@@ -55,6 +57,11 @@ pub(super) async fn find_or_empty(
         if !suggestion.is_empty() {
             invocation.output.warn(&format!("project \"{project}\" is not deployed{suggestion}"));
         }
+    } else if let Err(CliError::NoComposeFile(_)) = invocation.load_quietly(&[], BTreeMap::new()) {
+        invocation.output.warn(&format!(
+            "this folder has no Compose file, and no project \"{project}\" is deployed; list the projects with `fizz ls \
+             -a`, and select one with -p"
+        ));
     }
     if !services.is_empty() {
         match invocation.load_project(services) {

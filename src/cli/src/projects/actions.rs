@@ -417,6 +417,7 @@ pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<()
     let deployment =
         deployments::get_with_services(&invocation.client, &invocation.project_name()?, &services)
             .await?;
+    warn_if_source_undoes_scale(invocation, &deployment.name).await;
     let selected = Selected::new(deployment, services);
     if !args.no_deps && scale.values().any(|count| *count != 0) {
         start_stopped_dependencies(invocation, &selected).await?;
@@ -430,6 +431,16 @@ pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<()
         }
     })
     .await
+}
+
+/// A source deploys without anybody running `fizz up`, who would see the change of the replicas in its plan.
+async fn warn_if_source_undoes_scale(invocation: &Invocation, project: &str) {
+    if invocation.client.source(project).await.is_ok() {
+        invocation.output.warn(&format!(
+            "{project} has a source, whose next deployment returns to the replicas of its Compose file; to keep this \
+             number, also set `scale` there"
+        ));
+    }
 }
 
 /// Asks the nodes to start those dependencies that were stopped, or have ended for good.

@@ -103,7 +103,7 @@ pub(crate) async fn run(
     }
     if previews {
         output.note(&format!(
-            "They apply to all previews of {project}. Whoever can push a branch can read them."
+            "These variables apply to all previews of {project}. Whoever can push a branch can read them."
         ));
     } else {
         output.note(&effect(&project, source.as_ref()));
@@ -115,17 +115,17 @@ pub(crate) async fn run(
 fn effect(project: &str, source: Option<&Source>) -> String {
     let Some(source) = source else {
         return format!(
-            "They apply once {project} follows a repository. `fizz up` does not use them."
+            "These variables apply once {project} follows a repository. `fizz up` does not use them."
         );
     };
     if source.state == SourceState::Paused {
-        return format!("They apply after `fizz git resume {project}`.");
+        return format!("These variables apply after `fizz git resume {project}`.");
     }
     let is_rolled_back = [SourceState::Overridden, SourceState::RolledBack].contains(&source.state);
     match &source.running {
         Some(running) if is_rolled_back && source.commit != source.running => format!(
-            "They apply to commit {:.7}, which {project} runs. To deploy the newest commit, run `fizz git sync {project} \
-             --force`.",
+            "These variables apply to commit {:.7}, which {project} runs. To deploy the newest commit, run `fizz git sync \
+             {project} --force`.",
             running.id
         ),
         Some(_) | None => {

@@ -284,6 +284,10 @@ async fn build_on_node(
             on_event(image, ImageEvent::BuildDone);
             return Ok(id);
         }
+        // The pull of a base image reports its progress many times for each layer.
+        if step.layer.is_some() && step.current_bytes.is_some_and(|bytes| bytes > 0) {
+            continue;
+        }
         for line in step.status.lines().filter(|line| !line.trim().is_empty()) {
             on_event(image, ImageEvent::BuildOutput { service: service.name.as_str(), line });
             if output_lines.len() == OUTPUT_LINES_MAX {

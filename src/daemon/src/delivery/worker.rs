@@ -374,15 +374,16 @@ fn with_trust_hint(job: &Job, project: &Project, error: Error) -> Error {
         ProjectRights::ALL,
     ];
     let option = match wider.into_iter().find(suffice) {
-        Some(rights) => format!("--allow {rights}"),
+        Some(rights) => format!("`--allow {rights}`"),
         None if job.preview.is_some() => {
             return Error::Failed(format!(
                 "{error}\n  hint: a preview is never trusted; override this in compose.preview.yaml"
             ));
         }
-        None => "--trusted".to_owned(),
+        None if job.rights == ProjectRights::NONE => "`--trusted`".to_owned(),
+        None => "`--trusted` instead of `--allow`".to_owned(),
     };
-    Error::Failed(format!("{error}\n  hint: to allow this, add the source again with `{option}`"))
+    Error::Failed(format!("{error}\n  hint: to allow this, add the source again with {option}"))
 }
 
 /// Writes the log, which the daemon reads from standard error.
