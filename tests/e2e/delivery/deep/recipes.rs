@@ -15,7 +15,7 @@ include: [fizz://postgres:2]
 services:
   db: &busybox
     build: {dockerfile_inline: "FROM busybox\nCOPY . /context"}
-    user: root
+    user: !reset null
     command: [sleep, "100000"]
     stop_signal: SIGKILL
     pre_stop: !reset null

@@ -41,7 +41,7 @@ fn each_version_keeps_its_commit_its_variables_its_result_and_its_output() {
     ]);
     assert_eq!(listed.collect::<Value>(), expected);
     let table = shop.run(&["history"]);
-    for part in ["deployed   LOG", "Say broken", "Version 2 has failed: web"] {
+    for part in ["deployed (watching)   LOG", "Say broken", "Version 2 has failed: web"] {
         assert_contains(&table, part);
     }
     for (version, line) in [
