@@ -73,6 +73,11 @@ class Machines(Lab):
         execute(*request, "-subj", "/CN=stand-in", *extensions, *issuer, *files)
         self.trust(authority)
 
+    def install_compose(self) -> None:
+        plugins = self.dir / "home/.docker/cli-plugins"
+        plugins.mkdir(parents=True)
+        (plugins / "docker-compose").symlink_to(self.tools.prefix("docker-compose") / "bin/docker-compose")
+
     def trust(self, certificate: Path) -> None:
         with (self.dir / "certs/ca-certificates.crt").open("a") as bundle:
             bundle.write(certificate.read_text())

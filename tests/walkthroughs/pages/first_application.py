@@ -1,8 +1,9 @@
 """first-application.md, on a standalone node, with the real Flask, Alembic and PostgreSQL."""
 
-from internet import serve_certificates, serve_images, serve_repository
+from internet import serve_bucket, serve_certificates, serve_images, serve_repository
 from machines import Machines, wait_until
 from reader import Reader
+from shop import create_secrets
 
 SERVER = "a"
 SITE = "https://shop.example.com"
@@ -22,6 +23,7 @@ def follow(reader: Reader, machines: Machines) -> None:
     machines.start_with_internet(1)
     serve_images(machines, "postgres:17", "python:3.13-slim")
     serve_repository(machines, "team/shop.git")
+    serve_bucket(machines)
     serve_certificates(machines, "shop.example.com", machines.address(SERVER))
     # The reader writes the code on another machine, so the server has none of the files.
     laptop = machines.internet
@@ -30,9 +32,11 @@ def follow(reader: Reader, machines: Machines) -> None:
 
     write_application(reader, machines, laptop)
     deploy(reader, machines, laptop)
+    look_around(reader)
     push_failing_version(reader, machines, laptop)
     fix(reader, machines, laptop)
     roll_back(reader, machines, laptop)
+    back_up(reader, machines, laptop)
 
 
 def write_application(reader: Reader, machines: Machines, laptop: str) -> None:
@@ -56,14 +60,20 @@ def deploy(reader: Reader, machines: Machines, laptop: str) -> None:
     reader.run(laptop, "curl")
 
 
+def look_around(reader: Reader) -> None:
+    assert "shop-worker-1" in reader.run(SERVER, "fizz -p shop ps")
+    reader.run(SERVER, "fizz -p shop logs")
+    assert "lamp" in reader.run(SERVER, "fizz -p shop exec", answers={"postgres=#": r"TABLE orders; \q"})
+
+
 def push_failing_version(reader: Reader, machines: Machines, laptop: str) -> None:
     machines.write(laptop, NEW_MIGRATION, reader.file("from alembic"))
     apply_diff(reader, machines, laptop, "app.py")
     reader.run(laptop, "git add")
-    reader.run(SERVER, "fizz git sync", status=1)
+    reader.run(SERVER, "fizz git sync", varying=("b6a9ed7",), status=1)
     reader.run(laptop, "curl")
-    reader.run(SERVER, "fizz history")
-    reader.run(SERVER, "fizz git logs")
+    assert "back to 1" in reader.run(SERVER, "fizz history")
+    reader.run(SERVER, "fizz history shop --logs")
 
 
 def fix(reader: Reader, machines: Machines, laptop: str) -> None:
@@ -75,8 +85,26 @@ def fix(reader: Reader, machines: Machines, laptop: str) -> None:
 
 
 def roll_back(reader: Reader, machines: Machines, laptop: str) -> None:
-    reader.run(SERVER, "fizz rollback")
+    reader.run(SERVER, "fizz rollback", varying=("85a99e7",))
     reader.run(laptop, "curl")
+    reader.run(SERVER, "fizz alert ack")
+    assert "in a rollback" not in machines.shell(SERVER, "fizz status", check=False)
+    reader.run(laptop, "git restore")
+    reader.run(laptop, "git commit")
+
+
+def back_up(reader: Reader, machines: Machines, laptop: str) -> None:
+    create_secrets(machines, SERVER)
+    kept = (machines.folders[laptop] / "compose.yaml").read_text().splitlines(keepends=True)[:-2]
+    machines.write(laptop, "compose.yaml", "".join(kept) + reader.file("volumes:"))
+    reader.run(SERVER, "fizz git add")
+    reader.run(laptop, "git commit")
+    reader.run(SERVER, "fizz git sync")
+    assert "verified" in reader.run(SERVER, "fizz volume backup").lower()
+    reader.run(laptop, "curl -d")
+    reader.run(SERVER, "fizz volume restore")
+    wait_until("the site is back", lambda: machines.shell(laptop, f"curl -fsS {SITE}", check=False))
+    assert "chair" not in reader.run(laptop, "curl")
 
 
 def apply_diff(reader: Reader, machines: Machines, node: str, name: str) -> None:

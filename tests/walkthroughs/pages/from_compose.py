@@ -23,9 +23,7 @@ volumes:
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    plugins = machines.dir / "home/.docker/cli-plugins"
-    plugins.mkdir(parents=True)
-    (plugins / "docker-compose").symlink_to(machines.tools.prefix("docker-compose") / "bin/docker-compose")
+    machines.install_compose()
     machines.start_with_internet(1)
     serve_images(machines, "postgres:17", "nginx:alpine")
     machines.write("a", "compose.yaml", PROJECT)
