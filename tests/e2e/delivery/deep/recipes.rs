@@ -16,6 +16,7 @@ services:
   db: &busybox
     build: {dockerfile_inline: "FROM busybox\nCOPY . /context"}
     user: !reset null
+    entrypoint: !reset null
     command: [sleep, "100000"]
     stop_signal: SIGKILL
     pre_stop: !reset null
