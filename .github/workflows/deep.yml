@@ -21,6 +21,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The suite `deep-upgrade` builds the last release.
+          fetch-depth: 0
 
       # The suites get Gitea, Traefik and their S3 server with it.
       - uses: mamba-org/setup-micromamba@v2

@@ -9,6 +9,7 @@ import subprocess
 import tempfile
 import time
 from dataclasses import dataclass
+from pathlib import Path
 
 from journal import Journal
 from judge import Judge, stretched
@@ -44,12 +45,18 @@ class CommandLine:
         self.lab = lab
         self.judge = judge
         self.journal = journal
+        self.program = lab.fizz
         # The cluster's nodes. Commands go to the first one that has power.
         self.nodes = ["a"]
         # The machine's uptime at the start of each command that may change something, and its words.
         self.history: list[tuple[float, tuple]] = []
         # Runs those commands. `DryRuns` takes its place.
         self.run_change = self.run
+
+    def use(self, program: Path) -> None:
+        """The operator installs another release."""
+        self.program = program
+        self.has.cache_clear()
 
     def must(self, *words: object, accept: tuple[int, ...] = (0,), **options: str | bytes) -> Result:
         result = self.attempt(*words, **options)
@@ -86,7 +93,7 @@ class CommandLine:
     def has(self, command: str) -> bool:
         """Whether this release has a command, and the option that may follow it: `rollback --with-data`."""
         *parents, last = command.split()
-        text = execute(self.lab.fizz, *parents, "--help", check=False).stdout
+        text = execute(self.program, *parents, "--help", check=False).stdout
         return re.search(rf"^ +(-\w, )?{last}\b", text, re.MULTILINE) is not None
 
     def accepts(self, file: dict) -> bool:
@@ -104,7 +111,7 @@ class CommandLine:
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.lab.dir), "FIZZ_HOST": self.lab.machines[node]["host"]}
         with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
             process = subprocess.Popen(
-                [self.lab.fizz, *arguments], cwd=self.lab.dir, env=environment, stdin=subprocess.PIPE, stdout=out, stderr=err
+                [self.program, *arguments], cwd=self.lab.dir, env=environment, stdin=subprocess.PIPE, stdout=out, stderr=err
             )
             try:
                 with process.stdin:

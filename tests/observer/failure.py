@@ -45,6 +45,7 @@ def script(failure: Outcome, settings: Settings) -> str:
     for step, actions in zip(plan.steps, failure.actions[1:]):
         lines += [f"    --step {shlex.quote(str(step))}", *(f"    #   {action}" for action in actions)]
     words = [sys.argv[0], settings.fizz, "--application", settings.application.name, "--database", settings.engine]
+    words += ["--upgrade-from", settings.earlier_release] if settings.earlier_release else []
     words += ["--recipe", settings.recipe] if settings.recipe else []
     words += ["--ignore", *settings.ignored_rules] if settings.ignored_rules else []
     words += ["--seeds", plan.seed, "--setup", assignments(plan.setup)]

@@ -73,6 +73,9 @@ class Installation(Premises):
         rows = {"rows acknowledged": self.customer.acknowledged, "rows lost to announced failures": self.ledger.lost}
         return Counter({name: len(it) for name, it in rows.items()})
 
+    def upgrade_recipe(self) -> None:
+        """Moves to the newest version of the application's recipe, if it has one."""
+
     def failing(self, *nodes: str) -> AbstractContextManager:
         """Surrounds an unplanned failure of these nodes."""
         return nullcontext()

@@ -41,6 +41,8 @@ def parse_arguments() -> argparse.Namespace:
     add("--application", choices=APPLICATIONS, default="shop", help="what the operator runs")
     add("--database", choices=["sqlite", "postgres"], default="sqlite", help="the shop's database")
     add("--recipe", type=Path, metavar="DIR", help="the site includes a copy of this recipe instead of the binary's")
+    add("--upgrade-from", type=lambda path: Path(path).resolve(), metavar="BINARY",
+        help="this earlier release sets up the shop or the site, and is upgraded before the first step")
     add("--seeds", type=int, nargs="+", metavar="SEED", help="by default, a fresh one for each lab")
     add("--labs", type=int, default=1, help="how many seeds run side by side")
     add("--steps", type=int, default=10, help="how many steps each seed draws")
@@ -58,6 +60,8 @@ def parse_arguments() -> argparse.Namespace:
     args = parser.parse_args()
     if args.recipe and not (args.application == "site" and (args.recipe / "compose.yaml").exists()):
         parser.error("--recipe needs `--application site`, and a directory with a compose.yaml")
+    if args.upgrade_from and args.application == "blog":
+        parser.error("--upgrade-from needs the shop or the site")
     args.application = APPLICATIONS[args.application]
     if not args.list and not args.fizz:
         parser.error("name the binary to judge")
@@ -74,14 +78,16 @@ def plans(args: argparse.Namespace) -> list[Plan]:
     kinds = [kind for name in args.only or table if (kind := parse_kind(name, table)) not in excluded]
     seeds = args.seeds or random.sample(range(1000, 1000000), args.labs)
     setup = parse_assignments(args.setup, args.application.setup)
+    if args.upgrade_from:
+        setup["start"] = "cluster"
     drawn = [draw_plan(args.application, seed, args.steps, kinds, setup) for seed in dict.fromkeys(seeds)]
     return [plan.with_steps([parse_step(text, table) for text in args.step]) if args.step else plan for plan in drawn]
 
 
 def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.SimpleQueue) -> None:
     """Runs in a process of its own, and exits with 0 if the seed has passed."""
-    fizz = args.fizz.resolve()
-    settings = Settings(fizz, args.application, args.database, args.recipe, args.patience, args.seconds, args.ignore)
+    binaries = (args.fizz.resolve(), args.upgrade_from)
+    settings = Settings(*binaries, args.application, args.database, args.recipe, args.patience, args.seconds, args.ignore)
     folders = (args.logs / f"seed-{plan.seed}-lab-{number}" for number in itertools.count(1))
     replay = lambda plan: run_plan(plan, settings, next(folder for folder in folders if not folder.exists()))
     has_failed = False

@@ -21,18 +21,23 @@ from outages import Outage, measure
 from plan import Action, Plan, Step, assignments
 from premises import Premises
 from recovery import audit, recover
+from release import upgrade_release
 from stalls import step_deadline
 from strike import strike
 from table import Skipped
 
 INTERRUPTIONS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
 RETRIES_MAX = 2
-LISTINGS = ("status", "nodes", "ps --all", "volume ls", "history", "events --since 15m --until 0s")
+LISTINGS = (
+    "status", "nodes", "ps --all", "volume ls", "history", "events --since 15m --until 0s", "logs --timestamps --tail 500"
+)
 
 
 @dataclass(frozen=True)
 class Settings:
     fizz: Path
+    # The binary that sets up the cluster, if that is not `fizz`.
+    earlier_release: Path | None
     application: Application
     engine: str
     recipe: Path | None
@@ -58,7 +63,7 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
     logs.mkdir(parents=True)
     journal = Journal(logs / "observer.log", logs.name)
     judge = Judge(settings.patience_seconds, settings.ignored_rules)
-    lab = Lab(settings.fizz, journal)
+    lab = Lab(settings.earlier_release or settings.fizz, journal)
     outcome = Outcome(plan.with_steps([]), journal.actions)
     deadline = time.monotonic() + settings.seconds_max
     journal.say(f"setup {assignments(plan.setup)}")
@@ -73,7 +78,7 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
         if isinstance(shop, Installation):
             shop.fizz.run_change = dry_runs.run
         try:
-            play(shop, plan, outcome, deadline, settings.application.reports_outages)
+            play(shop, plan, outcome, deadline, settings)
         except Violation as violation:
             outcome.is_cut_short = True
             judge.close()
@@ -97,21 +102,19 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
     return outcome
 
 
-def play(shop: Premises, plan: Plan, outcome: Outcome, deadline: float, reports_outages: bool) -> None:
+def play(shop: Premises, plan: Plan, outcome: Outcome, deadline: float, settings: Settings) -> None:
     shop.dice.seed(plan.seed)
     try:
-        shop.install(plan.setup["start"] == "standalone")
+        set_up(shop, plan, settings)
     except Refused as refusal:
-        raise Violation(5, f"the application can't be installed on fresh nodes: {refusal}") from None
-    if isinstance(shop, Installation):
-        audit(shop)
+        raise Violation(5, f"the application can't be set up on fresh nodes: {refusal}") from None
     for number, step in enumerate(plan.steps, 1):
         is_final_rebuild = number == len(plan.steps) and step.action.kind.name == "rebuild"
         if deadline < time.monotonic() and outcome.plan.steps and not is_final_rebuild:
             continue
         outcome.plan.steps.append(step)
         shop.journal.begin_step(f"step {number}: {step}")
-        is_measured = reports_outages
+        is_measured = settings.application.reports_outages
         try:
             refusal = take_step(shop, step, plan.seed)
             # A fault excuses a failing command. So does a slow machine, but not every time.
@@ -130,6 +133,15 @@ def play(shop: Premises, plan: Plan, outcome: Outcome, deadline: float, reports_
                 outcome.outages.append(measure(step.action.kind.name, str(step), shop.customer, shop.journal.outage_began))
                 shop.journal.say(str(outcome.outages[-1]))
     shop.conclude()
+
+
+def set_up(shop: Premises, plan: Plan, settings: Settings) -> None:
+    shop.install(plan.setup["start"] == "standalone")
+    if isinstance(shop, Installation):
+        if settings.earlier_release:
+            upgrade_release(shop, settings.fizz)
+        shop.upgrade_recipe()
+        audit(shop)
 
 
 def take_step(shop: Premises, step: Step, seed: int) -> Refused | None:

@@ -56,7 +56,8 @@ class Truth:
         if re.search(r"^stopped |\b0 of 0 services", status, re.MULTILINE):
             return True
         # `fizz down` leaves the service of an inactive profile.
-        return "1 of 1 service ready" in status and not self.cluster.running("web")
+        containers = self.cluster.fizz.query("-p", self.cluster.project, "ps")
+        return "1 of 1 service ready" in status and containers is not None and not self.cluster.running("web")
 
     def expect_page(self) -> None:
         """Called once the faults have ended, so that the receiver is reachable."""
@@ -114,10 +115,10 @@ class Truth:
         passes = lambda: node in self.cluster.lab.off or self.cluster.fizz.ask("doctor", node=node).status == 0
         self.expect_problem(f"`fizz doctor` fails on {node}", unless=passes)
 
-    def expect_quiet(self) -> None:
-        """Called while nothing is broken."""
+    def expect_quiet(self, apart_from: str = "") -> None:
+        """Called while nothing is broken. `apart_from` is a kind of problem that may be reported nevertheless."""
         began = time.time()
         is_quiet = lambda: QUIET_SECONDS < time.time() - max(began, self.customer.last_failure())
         self.judge.expect(4, lambda: self.judge.wait(is_quiet, QUIET_SECONDS), "requests keep failing without a fault")
-        if problems := [problem["title"] for problem in self.problems()]:
+        if problems := [problem["title"] for problem in self.problems() if problem["kind"] != apart_from]:
             raise Violation(3, f"requests have succeeded for {QUIET_SECONDS} s, and status reports: {'; '.join(problems)}")

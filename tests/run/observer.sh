@@ -104,3 +104,19 @@ suite_deep_site_proof() {
     tests "observer on an upgraded recipe" "${OBSERVE_SITE[@]}" \
         --setup 'disks=own migration=job snapshot=no backups=manual recipe=1' --step 'restore-to-time to=earlier undo=no'
 }
+
+suite_deep_upgrade() {
+    tests "upgrade of the shop" upgrade_last_release "${OBSERVE[@]}" --seeds 12 --setup 'disks=own migration=job' \
+        --step 'power-cut node=owner' --step restore --step rollback-commit
+    has_prerequisites s3-server || return 0
+    tests "upgrade of the site" upgrade_last_release "${OBSERVE_SITE[@]}" \
+        --setup 'disks=own migration=job snapshot=no backups=scheduled recipe=1' \
+        --step power-cut-primary-holder --step 'restore-to-time to=earlier undo=no'
+}
+
+# upgrade_last_release COMMAND...: runs the observer on a cluster that the last release has set up.
+upgrade_last_release() {
+    local binary
+    binary=$(tests/released/build.sh) || return
+    "$@" --upgrade-from "$binary"
+}

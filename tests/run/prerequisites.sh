@@ -104,7 +104,9 @@ find_prerequisites() {
     if is_chosen deep-proxy || is_chosen deep-moving-in; then
         find_program traefik 'traefik>=3,<4' traefik::deep:: "labels and projects compared with Traefik 3"
     fi
-    if [[ $scope == all || $scope == deep || " ${named_suites[*]}" == *" deep-site"* ]]; then find_s3_server; fi
+    if is_chosen deep-upgrade || [[ $scope == all || $scope == deep || " ${named_suites[*]}" == *" deep-site"* ]]; then
+        find_s3_server
+    fi
     if is_chosen deep-portability; then
         find_program mdbook 'mdbook>=0.5,<0.6' mdbook "the manual as a website"
         find_program actionlint actionlint actionlint "the workflows for GitHub Actions"

@@ -69,11 +69,11 @@ class Site(Installation):
         self.expect_version()
         self.settles()
         self.judge.spawn(self.truth.watch)
-        if self.version.recipe < RECIPE:
-            self.upgrade_recipe()
 
     def upgrade_recipe(self) -> None:
         """The customer keeps ordering. `restore-to-time to=earlier` returns to a time before the upgrade."""
+        if self.version.recipe == RECIPE:
+            return
         self.truth.expect_kind("recipe_outdated", "the recipe has a known fault")
         start = current_history(self.database.wait_for_archive())["from"]
         self.judge.sleep(max(0, start + MARGIN_SECONDS - time.time()))

@@ -1,6 +1,7 @@
 """Maintenance of the machines."""
 
 import time
+from pathlib import Path
 
 from application import MEMBER_VOLUME
 from image import load_image
@@ -80,20 +81,29 @@ def reboot_in_turn(shop: Installation, first: str, count: int) -> None:
 @step(1, needs=("cluster", "cluster upgrade"))
 def cluster_upgrade(shop: Installation) -> None:
     """Bytes at the end of the program make it another one."""
-    program = shop.lab.dir / "upgrade"
-    # With its symbols, a debug build is larger than an upgrade may be.
-    execute("strip", "-o", program, shop.lab.fizz)
+    program = stripped_copy(shop, shop.fizz.program)
     with open(program, "a") as file:
         file.write(f"upgrade {next(shop.numbers)}")
     before = {server for kind in shop.server_counts() for server in shop.servers.of_kind(kind)}
-    shop.fizz.must("cluster", "upgrade", "--file", program)
-    is_done = lambda: (shop.fizz.query("cluster", "upgrade", "status") or {}).get("state") == "done"
-    if not shop.judge.wait(is_done, stretched(UPGRADE_SECONDS_MAX), interval=1):
-        raise Violation(5, f"the upgrade does not finish: {shop.fizz.ask('cluster', 'upgrade', 'status').text}")
+    upgrade_cluster(shop, program)
     if not shop.has_fault and (ended := before - set(shop.servers.all())):
         raise Violation(5, f"the upgrade has ended these servers: {ended}")
     with shop.exposed():
         shop.take_orders()
+
+
+def stripped_copy(shop: Installation, program: Path) -> Path:
+    """With its symbols, a debug build is larger than an upgrade may be."""
+    copy = shop.lab.dir / "upgrade"
+    execute("strip", "-o", copy, program)
+    return copy
+
+
+def upgrade_cluster(shop: Installation, program: Path) -> None:
+    shop.fizz.must("cluster", "upgrade", "--file", program)
+    is_done = lambda: (shop.fizz.query("cluster", "upgrade", "status") or {}).get("state") == "done"
+    if not shop.judge.wait(is_done, stretched(UPGRADE_SECONDS_MAX), interval=1):
+        raise Violation(5, f"the upgrade does not finish: {shop.fizz.ask('cluster', 'upgrade', 'status').text}")
 
 
 @step(1, needs=("cluster",))
