@@ -12,9 +12,9 @@ if [[ ! -x $cache/fizz ]]; then
     as_user git cat-file -e "$COMMIT^{commit}" || die "this checkout lacks the commit $COMMIT; run: git fetch --unshallow"
     as_user mkdir -p "$sources" "$cache"
     as_user git archive "$COMMIT" | as_user tar -x -C "$sources"
-    as_user env -C "$sources" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_TARGET_DIR=target \
-        cargo build --locked --bin fizz >&2
-    as_user strip -o "$cache/new" "$sources/target/debug/fizz"
+    # Without optimisation, its userspace WireGuard needs seconds for each segment of PostgreSQL's WAL, and commits wait for that.
+    as_user env -C "$sources" CARGO_TARGET_DIR=target cargo build --release --locked --bin fizz >&2
+    as_user cp "$sources/target/release/fizz" "$cache/new"
     as_user mv "$cache/new" "$cache/fizz"
     rm -rf "$sources"
 fi
