@@ -93,6 +93,10 @@ fn a_source_builds_with_a_variable_that_nothing_keeps() {
     assert!(!output.contains(MARKER), "{output}");
     assert_contains(&files_with(&shop.lab, "MARKER-OF-TWO"), "/seen");
     assert_eq!(files_with(&shop.lab, MARKER), "");
+
+    // A build from the command line has no memory limit, so it takes another path to BuildKit.
+    run_local(&shop.sibling("typed"), "first-and-second-part", &["build"]).unwrap();
+    assert_eq!(files_with(&shop.lab, "-and-second-part"), "");
 }
 
 #[test]

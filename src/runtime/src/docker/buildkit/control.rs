@@ -1,5 +1,6 @@
 //! Builds through BuildKit's own API (`api/services/control/control.proto` in its repository), as `docker buildx` does. Only
-//! there can a build have a cgroup: Docker's `/build` passes neither `memory` nor `cgroupparent` on to BuildKit.
+//! there can a build have a cgroup: Docker's `/build` passes neither `memory` nor `cgroupparent` on to BuildKit. And only there
+//! can it stay out of BuildKit's history, which stores the output of each build on the disk.
 
 use std::{collections::BTreeMap, io};
 
@@ -53,6 +54,9 @@ struct SolveRequest {
     cache: Option<()>,
     #[prost(string, repeated, tag = "9")]
     entitlements: Vec<String>,
+    /// Keeps the build out of the history.
+    #[prost(bool, tag = "11")]
+    is_internal: bool,
     #[prost(message, repeated, tag = "13")]
     exporters: Vec<Exporter>,
 }
@@ -75,12 +79,14 @@ struct StatusRequest {
     id: String,
 }
 
-/// Builds an image without a name, and runs its commands below a cgroup. The build has the id of its session.
+/// Builds an image without a name, and runs its commands below the cgroup, if there is one. The build has the id of its
+/// session. One with secrets stays out of the history, as its commands may print them.
 pub(super) async fn build(
     engine: &Engine,
     request: &BuildRequest,
     session: &str,
-    cgroup: &str,
+    cgroup: Option<&str>,
+    has_secrets: bool,
     mut report: impl FnMut(Status) + Send,
 ) -> Result<ImageId, CallError> {
     let channel = connect(engine).await?;
@@ -93,6 +99,7 @@ pub(super) async fn build(
         options: frontend_options(request, cgroup),
         cache: Some(()),
         entitlements: is_on_host.then(|| "network.host".to_owned()).into_iter().collect(),
+        is_internal: has_secrets,
         exporters: vec![Exporter { kind: EXPORTER.to_owned() }],
     });
     let solve = async {
@@ -151,12 +158,12 @@ pub(super) async fn client(channel: &Channel) -> Result<Grpc<Channel>, tonic::St
 }
 
 /// The options of a build, as the Dockerfile frontend names them.
-fn frontend_options(request: &BuildRequest, cgroup: &str) -> BTreeMap<String, String> {
+fn frontend_options(request: &BuildRequest, cgroup: Option<&str>) -> BTreeMap<String, String> {
     let hosts = request.extra_hosts.iter().map(|(name, address)| format!("{name}={address}"));
     let limits = request.ulimits.iter().map(|(name, (soft, hard))| format!("{name}={soft}:{hard}"));
     let network = request.network.clone().filter(|name| name != "default");
     let options = [
-        ("cgroup-parent", cgroup.to_owned()),
+        ("cgroup-parent", cgroup.unwrap_or_default().to_owned()),
         ("filename", DOCKERFILE.to_owned()),
         ("target", request.target.clone().unwrap_or_default()),
         ("platform", request.platform.clone().unwrap_or_default()),

@@ -121,6 +121,7 @@ async fn build_inputs(
 ) -> Result<ImageId, RuntimeError> {
     let name = image_name(request);
     let error_context = || error_context("build", "image", &name);
+    let has_secrets = !inputs.secrets.is_empty();
     let session = Session::open(engine, &name, inputs).await;
     let session = session.map_err(|error| engine.error(error, error_context()))?;
     engine.has_used_buildkit.store(true, Ordering::Relaxed);
@@ -130,7 +131,7 @@ async fn build_inputs(
     let session_id = session.id.clone();
     let mut output = Output { reporter, trace: Trace::default(), limit: None };
     let built = tokio::select! {
-        built = output.build(engine, &unnamed, &session_id, limit) => built,
+        built = output.build(engine, &unnamed, &session_id, limit, has_secrets) => built,
         never = session.serve() => match never {},
     };
     for line in output.trace.unfinished_lines() {
@@ -158,6 +159,12 @@ fn cgroup_for(
     request: &BuildRequest,
     limit: BuildMemory,
 ) -> Result<Cgroup, String> {
+    require_control_api(engine, request)?;
+    Cgroup::create(limit).map_err(|error| format!("can't create a cgroup: {error}"))
+}
+
+/// Fails with the reason if a build can't use [BuildKit's own API](control).
+fn require_control_api(engine: &Engine, request: &BuildRequest) -> Result<(), String> {
     if engine.api < BUILDKIT_LIMITS_API {
         return Err(format!("that needs Docker 23, and this is {}", engine.version));
     }
@@ -165,7 +172,7 @@ fn cgroup_for(
     if request.extra_hosts.iter().any(|(_, address)| address == HOST_GATEWAY) {
         return Err(format!("the build has `{HOST_GATEWAY}` in `extra_hosts`"));
     }
-    Cgroup::create(limit).map_err(|error| format!("can't create a cgroup: {error}"))
+    Ok(())
 }
 
 /// The build options as a query. Without `networkmode`, the build uses the default network.
@@ -225,6 +232,7 @@ impl Output {
         request: &BuildRequest,
         session: &str,
         limit: Option<BuildMemory>,
+        has_secrets: bool,
     ) -> Result<ImageId, CallError> {
         if let Some(limit) = limit {
             match cgroup_for(engine, request, limit) {
@@ -232,8 +240,9 @@ impl Output {
                     self.reporter.line(format!("Memory limit: {limit}"));
                     let usage = cgroup.usage();
                     let report = |status| self.report(status);
+                    let parent = Some(cgroup.name.as_str());
                     let built =
-                        control::build(engine, request, session, &cgroup.name, report).await;
+                        control::build(engine, request, session, parent, has_secrets, report).await;
                     if cgroup.usage() != usage {
                         self.limit = Some(limit);
                     } else if !self.trace.commands.is_empty() {
@@ -243,6 +252,10 @@ impl Output {
                 }
                 Err(why) => self.reporter.line(format!("No memory limit: {why}")),
             }
+        }
+        if has_secrets && require_control_api(engine, request).is_ok() {
+            let report = |status| self.report(status);
+            return control::build(engine, request, session, None, has_secrets, report).await;
         }
         self.follow(engine, &format!("/v{}/build?{}", engine.api, query(engine, request, session)))
             .await
