@@ -170,11 +170,13 @@ fn a_worker_that_finishes_its_job_is_awaited_and_is_not_healthy() {
 services:
   worker:
     image: busybox
-    command: [sh, -c, 'trap "until test -e /done; do sleep 0.1; done; exit" TERM; touch /ready; while :; do sleep 0.1; done']
+    command: [sh, -c, 'trap "until test -s /gate; do sleep 0.1; done; exit" TERM; touch /ready; while :; do sleep 0.1; done']
+    volumes: ["./gate:/gate:ro"]
     stop_grace_period: 10m
 "#;
     const WAIT: &str = "waiting for the old container, which has not ended yet";
     let stack = Stack::new("longjob", file);
+    stack.write("gate", "");
     let healthy = || {
         let path = "/v1/deployments/longjob";
         let project = crate::daemon::machine::request(&machine().socket(), "GET", path, None);
@@ -195,9 +197,8 @@ services:
     assert!(containers.contains(WAIT), "{containers}");
     assert_eq!(healthy(), 0);
 
-    // The container may end before `exec` does.
-    let name = "longjob-worker-1";
-    drop(engine().command("docker").args(["exec", name, "touch", "/done"]).output());
+    // Podman runs no command in a container that is stopping.
+    stack.write("gate", "open");
     assert!(up.wait().unwrap().success());
     assert_eq!(healthy(), 1);
     stack.exec("worker-1", "until test -e /done; do sleep 0.1; done");
