@@ -23,7 +23,7 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum GitCommand {
     /// Let a project follow a branch or tags of a repository, or change what it follows
-    Add(AddArgs),
+    Add(Box<AddArgs>),
     /// List the projects that follow a repository, and the keys of the repositories
     #[command(visible_alias = "list")]
     Ls(Listing),
@@ -143,7 +143,7 @@ pub(crate) async fn run(invocation: &Invocation, command: GitCommand) -> Result<
     let Invocation { client, output, .. } = invocation;
     let action = |action| SourceAction { action, ..SourceAction::default() };
     match command {
-        GitCommand::Add(args) => add(invocation, args).await,
+        GitCommand::Add(args) => add(invocation, *args).await,
         GitCommand::Ls(listing) => {
             let sources = client.sources().await?;
             output.listing(listing.format, &sources, || table(&sources))
