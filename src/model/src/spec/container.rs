@@ -127,6 +127,7 @@ impl ContainerSpec {
     }
 
     /// The services and containers whose mounts it gets through `volumes_from`.
+    #[doc(hidden)]
     pub fn volumes_sources(&self) -> impl Iterator<Item = VolumesSource<'_>> {
         self.volumes_from.iter().map(|entry| VolumesSource::parse(entry))
     }
