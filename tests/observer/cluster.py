@@ -7,6 +7,11 @@ from image import IMAGE
 from lab import NODES, Lab
 
 
+def running_among(containers: list[dict], service: str) -> list[dict]:
+    """The running containers of a service, in a listing of `fizz ps`."""
+    return [it for it in containers if it["service"] == service and it["state"] in ("running", "healthy")]
+
+
 class Cluster:
     def __init__(self, lab: Lab, fizz: CommandLine, project: str, volume: str) -> None:
         self.lab = lab
@@ -29,8 +34,7 @@ class Cluster:
         return (self.fizz.query("status") or {}).get("problems", [])
 
     def running(self, service: str) -> list[dict]:
-        containers = self.fizz.query("-p", self.project, "ps") or []
-        return [it for it in containers if it["service"] == service and it["state"] in ("running", "healthy")]
+        return running_among(self.fizz.query("-p", self.project, "ps") or [], service)
 
     def history(self) -> list[dict]:
         return self.fizz.query("-p", self.project, "history") or []

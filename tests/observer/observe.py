@@ -12,6 +12,7 @@ import itertools
 import math
 import multiprocessing
 import multiprocessing.connection
+import os
 import random
 import shutil
 import signal
@@ -65,6 +66,9 @@ def parse_arguments() -> argparse.Namespace:
     args.application = APPLICATIONS[args.application]
     if not args.list and not args.fizz:
         parser.error("name the binary to judge")
+    for binary in filter(None, (args.fizz, args.upgrade_from)):
+        if not (binary.is_file() and os.access(binary, os.X_OK)):
+            parser.error(f"{binary} is not an executable file")
     try:
         args.plans = plans(args)
     except ValueError as error:

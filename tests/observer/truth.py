@@ -4,7 +4,7 @@ import re
 import time
 from collections.abc import Callable
 
-from cluster import Cluster
+from cluster import Cluster, running_among
 from customer import Customer
 from judge import Judge, Violation, stretched
 from pager import Pager
@@ -57,7 +57,7 @@ class Truth:
             return True
         # `fizz down` leaves the service of an inactive profile.
         containers = self.cluster.fizz.query("-p", self.cluster.project, "ps")
-        return "1 of 1 service ready" in status and containers is not None and not self.cluster.running("web")
+        return "1 of 1 service ready" in status and containers is not None and not running_among(containers, "web")
 
     def expect_page(self) -> None:
         """Called once the faults have ended, so that the receiver is reachable."""
