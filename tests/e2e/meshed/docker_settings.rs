@@ -18,6 +18,16 @@ PATH=${PATH#*"$here":}:/usr/sbin
 exec dockerd "$@" $flags
 "#;
 
+/// Fails every second listing of Docker's rules, as `iptables` can while they change.
+const FLAKY_IPTABLES: &str = r#"#!/bin/sh
+case $* in *"-S DOCKER")
+    echo >>/run/listings
+    [ $(($(wc -l </run/listings) % 2)) = 0 ] || exit 4
+esac
+PATH=${PATH#*"$(dirname "$0")":}:/usr/sbin
+exec iptables "$@"
+"#;
+
 /// The node's directory is `$2`, and the remapped user must be able to enter it.
 const USERNS_REMAP: &str = r#"printf 'nobody:100000:65536\nnogroup:100000:65536\n' >/run/subids
 mount --bind /run/subids /etc/subuid && mount --bind /run/subids /etc/subgid
@@ -46,16 +56,21 @@ struct Lab {
 impl Lab {
     fn start(scripts: &[&str], flags: &[&str]) -> Self {
         let programs = tempfile::tempdir().unwrap();
-        let dockerd = programs.path().join("dockerd");
-        fs::write(&dockerd, DOCKERD).unwrap();
-        fs::set_permissions(&dockerd, fs::Permissions::from_mode(0o755)).unwrap();
         let count = scripts.len().to_string();
         let up_args = [&["--nodes", &count, "--runtime", "docker"], flags].concat();
         let up_args = up_args.into_iter().map(str::to_owned).collect();
         let lab = Self { nodes: Nodes::unstarted(EngineKind::Docker), programs, up_args };
+        lab.add_program("dockerd", DOCKERD);
         lab.boot(scripts);
         lab.nodes.load_busybox(&["a", "b"].map(str::to_owned)[..scripts.len()]);
         lab
+    }
+
+    /// Puts a script at the beginning of the nodes' `PATH`.
+    fn add_program(&self, name: &str, script: &str) {
+        let path = self.programs.path().join(name);
+        fs::write(&path, script).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
     fn boot(&self, scripts: &[&str]) {
@@ -120,6 +135,17 @@ fn a_port_behind_the_hosts_firewall_moves_only_with_a_list_of_clients() {
         "a",
         &format!("{ADMIN}    x-fizz: {{ingress: {{allow: [192.0.2.0/24]}}}}\n"),
     );
+}
+
+#[test]
+fn a_failure_of_iptables_is_not_taken_for_a_docker_without_rules() {
+    let lab = Lab::start(&[""], &["--no-cluster"]);
+    deploy(&lab.nodes, "a", ADMIN);
+    lab.nodes.run("a", &["init"]);
+    lab.add_program("iptables", FLAKY_IPTABLES);
+    deploy(&lab.nodes, "a", ADMIN);
+    let listings: u32 = lab.nodes.shell("a", "wc -l </run/listings").parse().unwrap();
+    assert!(listings >= 2, "{listings}");
 }
 
 #[test]
