@@ -20,16 +20,18 @@ const MARKER: &str = "marker-of-";
 
 const FROM_VARIABLE: &str = "secrets: {npm: {environment: NPM_TOKEN}}";
 
-/// It also prints the secret, in two parts, and mounts one that the build does not have.
+/// It also prints the secret, in two parts, mounts one that the build does not have, and needs its extra host.
 const DOCKERFILE: &str = "FROM busybox
 COPY . /context
 RUN --mount=type=secret,id=npm --mount=type=secret,id=optional \\
+    grep -qw node /etc/hosts && \\
     tr a-z A-Z </run/secrets/npm >/seen && test ! -s /run/secrets/optional && \\
     printf 'token: ' && head -c 5 /run/secrets/npm && sleep 0.3 && tail -c +6 /run/secrets/npm
 ";
 
 fn compose(secrets: &str) -> String {
-    web("image: web, build: {context: app, secrets: [npm]}") + secrets
+    let build = "context: app, secrets: [npm], extra_hosts: ['node:host-gateway']";
+    web(&format!("image: web, build: {{{build}}}")) + secrets
 }
 
 /// The files of node `a`, of its engine and of their logs that contain a text.

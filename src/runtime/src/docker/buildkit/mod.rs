@@ -10,6 +10,7 @@ mod control;
 mod file_sync;
 mod files;
 mod grpc;
+mod host_gateway;
 mod session;
 mod trace;
 mod tunnel;
@@ -41,7 +42,6 @@ use super::{
     errors::{CallError, error_context},
     flavour::Flavour,
     http_client, images,
-    podman::HOST_GATEWAY,
 };
 use crate::{BuildMemory, BuildRequest, Credentials, RuntimeError, progress::Reporter};
 
@@ -51,6 +51,10 @@ const BUILDKIT_LIMITS_API: ApiVersion = ApiVersion(1, 42);
 /// What the log says if no command has run in the cgroup.
 const IGNORED_LIMIT: &str =
     "No memory limit: BuildKit has ignored it, as it does with a `# syntax` before 1.4";
+
+/// What the log says if a build with secrets enters BuildKit's history. Engines before Docker 23 have none.
+const KEPT_OUTPUT: &str =
+    "Warning: Docker stores this build's output on the node, with any secret that a command prints";
 
 /// The key of `build:` with a value that only the engine's classic builder honours, if there is one.
 pub(super) fn unsupported_key(engine: &Engine, request: &BuildRequest) -> Option<&'static str> {
@@ -153,26 +157,12 @@ async fn build_inputs(
     Ok(id)
 }
 
-/// The cgroup that limits a build, or why it can't have one.
-fn cgroup_for(
-    engine: &Engine,
-    request: &BuildRequest,
-    limit: BuildMemory,
-) -> Result<Cgroup, String> {
-    require_control_api(engine, request)?;
-    Cgroup::create(limit).map_err(|error| format!("can't create a cgroup: {error}"))
-}
-
-/// Fails with the reason if a build can't use [BuildKit's own API](control).
-fn require_control_api(engine: &Engine, request: &BuildRequest) -> Result<(), String> {
+/// The request as [BuildKit's own API](control) takes it, or the reason why the build can't use that API.
+async fn control_request(engine: &Engine, request: &BuildRequest) -> Result<BuildRequest, String> {
     if engine.api < BUILDKIT_LIMITS_API {
         return Err(format!("that needs Docker 23, and this is {}", engine.version));
     }
-    // Only Docker knows that address.
-    if request.extra_hosts.iter().any(|(_, address)| address == HOST_GATEWAY) {
-        return Err(format!("the build has `{HOST_GATEWAY}` in `extra_hosts`"));
-    }
-    Ok(())
+    host_gateway::resolve(engine, request).await
 }
 
 /// The build options as a query. Without `networkmode`, the build uses the default network.
@@ -234,31 +224,55 @@ impl Output {
         limit: Option<BuildMemory>,
         has_secrets: bool,
     ) -> Result<ImageId, CallError> {
-        if let Some(limit) = limit {
-            match cgroup_for(engine, request, limit) {
-                Ok(cgroup) => {
-                    self.reporter.line(format!("Memory limit: {limit}"));
-                    let usage = cgroup.usage();
-                    let report = |status| self.report(status);
-                    let parent = Some(cgroup.name.as_str());
-                    let built =
-                        control::build(engine, request, session, parent, has_secrets, report).await;
-                    if cgroup.usage() != usage {
-                        self.limit = Some(limit);
-                    } else if !self.trace.commands.is_empty() {
-                        self.reporter.line(IGNORED_LIMIT.to_owned());
-                    }
-                    return built;
+        if limit.is_some() || has_secrets {
+            match control_request(engine, request).await {
+                Ok(request) => {
+                    return self.solve(engine, &request, session, limit, has_secrets).await;
                 }
-                Err(why) => self.reporter.line(format!("No memory limit: {why}")),
+                Err(why) => {
+                    if limit.is_some() {
+                        self.reporter.line(format!("No memory limit: {why}"));
+                    }
+                    if has_secrets && engine.api >= BUILDKIT_LIMITS_API {
+                        self.reporter.line(format!("{KEPT_OUTPUT}: {why}"));
+                    }
+                }
             }
-        }
-        if has_secrets && require_control_api(engine, request).is_ok() {
-            let report = |status| self.report(status);
-            return control::build(engine, request, session, None, has_secrets, report).await;
         }
         self.follow(engine, &format!("/v{}/build?{}", engine.api, query(engine, request, session)))
             .await
+    }
+
+    /// Builds with BuildKit's own API.
+    async fn solve(
+        &mut self,
+        engine: &Engine,
+        request: &BuildRequest,
+        session: &str,
+        limit: Option<BuildMemory>,
+        has_secrets: bool,
+    ) -> Result<ImageId, CallError> {
+        let cgroup = limit.and_then(|limit| self.create_cgroup(limit));
+        let usage = cgroup.as_ref().map(Cgroup::usage);
+        let parent = cgroup.as_ref().map(|cgroup| cgroup.name.as_str());
+        let report = |status| self.report(status);
+        let built = control::build(engine, request, session, parent, has_secrets, report).await;
+        if cgroup.as_ref().map(Cgroup::usage) != usage {
+            self.limit = limit;
+        } else if cgroup.is_some() && !self.trace.commands.is_empty() {
+            self.reporter.line(IGNORED_LIMIT.to_owned());
+        }
+        built
+    }
+
+    /// Creates the cgroup that limits a build, and reports the limit or why there is none.
+    fn create_cgroup(&mut self, limit: BuildMemory) -> Option<Cgroup> {
+        let cgroup = Cgroup::create(limit);
+        self.reporter.line(match &cgroup {
+            Ok(_) => format!("Memory limit: {limit}"),
+            Err(error) => format!("No memory limit: can't create a cgroup: {error}"),
+        });
+        cgroup.ok()
     }
 
     /// Starts a build with Docker's API, and reads the answer to its end.
