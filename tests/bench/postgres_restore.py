@@ -92,7 +92,7 @@ def form_cluster(lab: Lab) -> None:
 def prepare_accident(project: Project, scale: int) -> str:
     """Fills the database, backs it up and drops a table. Returns a time before that."""
     wait_until("the first backup has finished", project.history)
-    project.run("pgbench", "--initialize", "--quiet", "--scale", scale)
+    project.run("pgbench", "--initialize", "--quiet", "--scale", scale, "app")
     project.run("dbctl", "backup")
     project.query("CREATE TABLE marker (id integer)")
     at = time.time() + MARGIN_SECONDS
