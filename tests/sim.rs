@@ -340,8 +340,9 @@ fn volumes_have_one_writer_during_faults() {
     }
 }
 
-/// The seeds of a short run of the scenario in which data disappears.
-const DATA_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 6, 7];
+/// The seeds of a short run of the scenario in which data disappears. In the last one, the service is renamed while its data is
+/// lost.
+const DATA_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 6, 7, 136];
 
 fn run_data_seed(seed: u64, log: bool, has_old_member: bool) -> SeedResult {
     run_scenario(3 + Random::new(!seed).below(2), seed, log, |simulation| {

@@ -92,6 +92,8 @@ pub struct VersionRole {
     pub update_waits_for: Option<Arc<str>>,
     /// A retiring service that must stop before the new containers start, in the same form. They are created meanwhile.
     pub start_waits_for: Option<Arc<str>>,
+    /// Whether a retiring service goes before it starts, so that its replicas without a node may still get one.
+    pub may_get_room: bool,
 }
 
 /// The node that a replica is assigned to.

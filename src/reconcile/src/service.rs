@@ -482,8 +482,7 @@ fn has_failed_for_good(view: &ServiceView<'_>, container: &ContainerView<'_>) ->
 
 /// Why a replica will not get a node without help.
 fn unplaced_reason(view: &ServiceView<'_>) -> Option<Arc<str>> {
-    // The retiring service may have what it needs.
-    if view.role.start_waits_for.is_some() {
+    if view.role.may_get_room {
         return None;
     }
     let Unplaced { slot, reason, .. } = view.unplaced.iter().find(|it| !it.is_temporary)?;

@@ -141,8 +141,9 @@ impl ContainerAgent {
                 is_relevant(store, assignments, it) && !is_of_stopped_replica(store, it)
             });
             let runs = |slot| !is_stopped_replica(store, &key, slot);
-            let rivalry = rivalries.iter().find(|rivalry| rivalry.successor == *service);
-            let start_waits_for = rivalry.map(|rivalry| rivalry.awaited().into());
+            let rivals = || rivalries.iter().filter(|rivalry| rivalry.successor == *service);
+            let start_waits_for = rivals().next().map(|rivalry| rivalry.awaited().into());
+            let may_get_room = rivals().any(|rivalry| rivalry.will_end);
             let service_view = ServiceView {
                 record,
                 spec,
@@ -161,7 +162,7 @@ impl ContainerAgent {
                     .cloned()
                     .collect(),
                 singleton_gate: self.singleton_gate(store, &key, now),
-                role: VersionRole { start_waits_for, ..progress.role_of(service) },
+                role: VersionRole { start_waits_for, may_get_room, ..progress.role_of(service) },
                 containers: containers
                     .map(|container| self.container_view(store, container, now))
                     .collect(),
@@ -275,7 +276,7 @@ pub(super) fn report_services(
     store.pending_output.report(api_events);
     for service in &batch.services {
         let key = ServiceKey { project: project.clone(), service: service.clone() };
-        let waits = waits_of(store, &key, holds);
+        let waits = waits_of(store, &key, holds, plan.stuck.contains_key(service));
         store.last_published_status.set_waits(key, waits);
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Rivalry {
     reason: &'static str,
     /// Whether the successor has no node, but gets one once the retiring service is gone.
     makes_room: bool,
+    /// Whether the retiring service goes without a user's help. It stays for a successor that can't run anyway.
+    pub(super) will_end: bool,
 }
 
 impl Rivalry {
@@ -59,7 +61,10 @@ pub(super) fn rivalries(
                 .any(|(node, rejection)| ends_with_removal(store, parsed, &key, *node, rejection));
             if let Some(reason) = rivalry_reason(parsed, new, old, makes_room) {
                 let retiring = key.service.clone();
-                rivalries.push(Rivalry { successor, retiring, reason, makes_room });
+                let will_end = makes_room
+                    || !placements.assignments(&successor).is_empty()
+                    || !is_wanted(store, &key);
+                rivalries.push(Rivalry { successor, retiring, reason, makes_room, will_end });
             }
         }
     }
@@ -69,8 +74,11 @@ pub(super) fn rivalries(
 /// Whether a service should run, or still has a replica's container, which keeps its ports and its name until it is removed.
 fn is_present(store: &Store, key: &ServiceKey) -> bool {
     let mut containers = store.containers.of_service(key);
+    is_wanted(store, key) || containers.any(|it| it.one_off.is_none() && store.is_alive(it.node))
+}
+
+fn is_wanted(store: &Store, key: &ServiceKey) -> bool {
     store.state.services().get(key).is_some_and(|it| it.desired_state == DesiredState::Run)
-        || containers.any(|it| it.one_off.is_none() && store.is_alive(it.node))
 }
 
 fn rivalry_reason(

@@ -21,8 +21,14 @@ const PREDECESSOR: &str = "the old container, which has not ended yet";
 /// The node and the replica to which a hold is limited, if any.
 type HoldLimits = (Option<NodeId>, Option<Slot>);
 
-/// What the replicas of a service wait for. Of several holds, the last one gives the reason.
-pub(super) fn waits_of(store: &Store, key: &ServiceKey, holds: &[Hold]) -> ServiceWaits {
+/// What the replicas of a service wait for. Of several holds, the last one gives the reason. A replica without a node
+/// waits, unless it has made its service stuck.
+pub(super) fn waits_of(
+    store: &Store,
+    key: &ServiceKey,
+    holds: &[Hold],
+    is_stuck: bool,
+) -> ServiceWaits {
     let mut waits = ServiceWaits::default();
     let service = store.state.services().get(key);
     if service.is_none_or(|service| service.desired_state != DesiredState::Run) {
@@ -32,7 +38,8 @@ pub(super) fn waits_of(store: &Store, key: &ServiceKey, holds: &[Hold]) -> Servi
     let name = &key.service;
     let is_wanted = |slot| !is_stopped_replica(store, key, slot);
     let mut unplaced = placements.unplaced(name).iter();
-    if let Some(replica) = unplaced.find(|it| it.is_temporary && is_wanted(it.slot)) {
+    if let Some(replica) = unplaced.find(|it| (it.is_temporary || !is_stuck) && is_wanted(it.slot))
+    {
         let text = format!("{name}-{} can't be placed yet: {}", replica.slot, replica.reason);
         waits.missing_replica = Some(text.into());
     }

@@ -246,6 +246,7 @@ impl<'a> VersionProgress<'a> {
             is_restored: self.facts.transition.is_restored(service),
             update_waits_for: self.update_wait_of(service).map(|wait| wait.describe().into()),
             start_waits_for: None,
+            may_get_room: false,
         }
     }
 

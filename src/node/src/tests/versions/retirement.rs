@@ -122,6 +122,24 @@ fn a_service_with_the_same_data_port_or_name_stops_only_when_nothing_else_is_mis
 }
 
 #[test]
+fn a_successor_without_a_node_always_says_why() {
+    for keys in exclusive_keys().iter().chain([&json!({})]) {
+        let mut shop = renamed(Kind::PreDeploy, "site", keys);
+        let has_container =
+            shop.harness.view().state.containers().any(|it| it.name.as_str() == "shop-site-1");
+        assert!(has_container || !shop.harness.missing_reason("site").is_empty(), "{keys}");
+
+        let mut nowhere = keys.clone();
+        nowhere["deploy"] = json!({"placement": {"constraints": ["node.labels.disk == ssd"]}});
+        shop.end_migration(1);
+        shop.deploy_services(services(&shop, 4, "site", &nowhere));
+        let reason = shop.harness.stuck_reason("site");
+        assert!(reason.starts_with("site-1 can't be placed: "), "{keys}: {reason}");
+        assert!(shop.running().contains("web:2"), "{keys}");
+    }
+}
+
+#[test]
 fn a_service_with_the_same_data_stays_while_the_image_of_its_successor_is_missing() {
     let [data, ..] = exclusive_keys();
     let mut shop = Shop::deployed(Kind::PreDeploy);
