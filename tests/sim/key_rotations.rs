@@ -8,6 +8,7 @@ use fizz_cluster::{
     secrets::{self, WrappingKeys},
     state::{Change, ClusterState, Dot, SecretPath, Write, WriterId},
 };
+use fizz_model::NodeId;
 use fizz_node::{EXTERNAL_SECRETS, NodeView, Request};
 use fizz_testing::SECOND;
 
@@ -24,6 +25,7 @@ pub(crate) const SECRETS_CHECKED: &str = "secrets that a removed node cannot ope
 /// A member that was removed with a rotation.
 pub(crate) struct RemovedNode {
     index: usize,
+    id: NodeId,
     /// The write that removed it.
     removal: Dot,
     /// The writers that have seen that write.
@@ -48,9 +50,11 @@ impl Simulation {
     pub(crate) fn record_removal(&mut self, index: usize, write: &Write) {
         // The machine may have joined again since the request.
         let writer = self.machines[index].disk.writer;
-        if matches!(&write.change, Change::Node(_, Some(record)) if record.writer == writer) {
-            let (removal, witnesses) = (write.dot, BTreeSet::new());
-            self.removed_nodes.push(RemovedNode { index, removal, witnesses, keys: None });
+        if let Change::Node(id, Some(record)) = &write.change
+            && record.writer == writer
+        {
+            let (id, removal, witnesses) = (*id, write.dot, BTreeSet::new());
+            self.removed_nodes.push(RemovedNode { index, id, removal, witnesses, keys: None });
         }
     }
 
@@ -74,13 +78,17 @@ impl Simulation {
         let can_wrap = view.state.supports(EXTERNAL_SECRETS).is_ok();
         let Some(cluster) = view.cluster.as_ref().filter(|_| can_wrap) else { return Ok(()) };
         let newest = cluster.keys.newest();
-        for RemovedNode { index, keys, witnesses, .. } in &self.removed_nodes {
+        for RemovedNode { index, id, keys, witnesses, .. } in &self.removed_nodes {
             // A removal is lost if all nodes that have seen it leave before they pass it on.
             if !view.state.nodes().iter().any(|(_, node)| witnesses.contains(&node.writer)) {
                 continue;
             }
             let keys = keys.as_ref().ok_or_else(|| format!("the removed n{index} still runs"))?;
             if keys.contains(newest) {
+                // A node that has joined again has kept its own keys, so no rotation could keep it out.
+                if view.state.is_admitted(*id) {
+                    continue;
+                }
                 return Err(format!("the removed n{index} has the newest key, {newest:?}"));
             }
             let keys = WrappingKeys { cluster: keys, locks: &view.lock_keys };

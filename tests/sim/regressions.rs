@@ -39,6 +39,7 @@ pub(crate) const REGRESSIONS: &[(u64, &str)] = &[
         545,
         "a stopped replica gave no reason while its successor waited for a node that had returned",
     ),
+    (863, "the simulator denied the newest key to a removed node that had joined again"),
 ];
 
 /// The seeds of scenarios with deployments, with the fault that they found.
