@@ -20,18 +20,16 @@ const MARKER: &str = "marker-of-";
 
 const FROM_VARIABLE: &str = "secrets: {npm: {environment: NPM_TOKEN}}";
 
-/// It also prints the secret, in two parts, mounts one that the build does not have, and needs its extra host.
+/// It also prints the secret, in two parts, and mounts one that the build does not have.
 const DOCKERFILE: &str = "FROM busybox
 COPY . /context
 RUN --mount=type=secret,id=npm --mount=type=secret,id=optional \\
-    grep -qw node /etc/hosts && \\
     tr a-z A-Z </run/secrets/npm >/seen && test ! -s /run/secrets/optional && \\
     printf 'token: ' && head -c 5 /run/secrets/npm && sleep 0.3 && tail -c +6 /run/secrets/npm
 ";
 
 fn compose(secrets: &str) -> String {
-    let build = "context: app, secrets: [npm], extra_hosts: ['node:host-gateway']";
-    web(&format!("image: web, build: {{{build}}}")) + secrets
+    web("image: web, build: {context: app, secrets: [npm]}") + secrets
 }
 
 /// The files of node `a`, of its engine and of their logs that contain a text.
@@ -80,6 +78,18 @@ fn a_source_builds_with_a_variable_that_nothing_keeps() {
     shop.repository.commit("Change the image");
     output += &shop.sync();
     assert_eq!(shop.exec("web", "cat /seen"), "MARKER-OF-TWO");
+
+    // Docker's own route for builds would find the address of `host-gateway`, but it stores the output.
+    let hosts = "secrets: [npm], extra_hosts: ['node:host-gateway']";
+    shop.repository
+        .write("app/Dockerfile", format!("{DOCKERFILE}RUN grep -w node /etc/hosts >/node\n"));
+    shop.repository.commit_compose(&compose(FROM_VARIABLE).replace("secrets: [npm]", hosts));
+    let with_hosts = shop.sync();
+    assert_contains(&with_hosts, "token: [secret]");
+    output += &with_hosts;
+    let by_docker =
+        "docker run --rm --add-host node:host-gateway busybox grep -w -m 1 node /etc/hosts";
+    assert_eq!(shop.exec("web", "cat /node"), shop.lab.shell("a", by_docker));
 
     let failing = "FROM busybox\nRUN --mount=type=secret,id=npm cat /run/secrets/npm && false\n";
     shop.repository.write("app/Dockerfile", failing);

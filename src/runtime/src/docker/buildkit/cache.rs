@@ -129,14 +129,9 @@ async fn image_layers(engine: &Engine) -> Result<Vec<UsageRecord>, CallError> {
         return Ok(Vec::new());
     }
     let channel = control::connect(engine).await?;
-    let call = async {
-        let path = PathAndQuery::from_static(DISK_USAGE_METHOD);
-        let codec = ProstCodec::<DiskUsageRequest, DiskUsageResponse>::default();
-        let request = Request::new(DiskUsageRequest { filters: vec![IMAGE_LAYERS.to_owned()] });
-        control::client(&channel).await?.unary(request, path, codec).await
-    };
-    let response = call.boxed().await.map_err(|status| CallError::failed(status.message()))?;
-    Ok(response.into_inner().records)
+    let request = DiskUsageRequest { filters: vec![IMAGE_LAYERS.to_owned()] };
+    let usage: DiskUsageResponse = control::call(&channel, DISK_USAGE_METHOD, request).await?;
+    Ok(usage.records)
 }
 
 /// Removes those of the layers that nothing uses.

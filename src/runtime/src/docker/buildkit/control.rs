@@ -91,7 +91,7 @@ pub(super) async fn build(
 ) -> Result<ImageId, CallError> {
     let channel = connect(engine).await?;
     let is_on_host = request.network.as_deref() == Some("host");
-    let solve = Request::new(SolveRequest {
+    let solve = SolveRequest {
         id: session.to_owned(),
         exporter: EXPORTER.to_owned(),
         session: session.to_owned(),
@@ -101,12 +101,8 @@ pub(super) async fn build(
         entitlements: is_on_host.then(|| "network.host".to_owned()).into_iter().collect(),
         is_internal: has_secrets,
         exporters: vec![Exporter { kind: EXPORTER.to_owned() }],
-    });
-    let solve = async {
-        let path = PathAndQuery::from_static(SOLVE_METHOD);
-        let codec = ProstCodec::<SolveRequest, SolveResponse>::default();
-        client(&channel).await?.unary(solve, path, codec).await
     };
+    let solve = call::<_, SolveResponse>(&channel, SOLVE_METHOD, solve);
     let follow = async {
         let path = PathAndQuery::from_static(STATUS_METHOD);
         let codec = ProstCodec::<StatusRequest, Status>::default();
@@ -120,8 +116,7 @@ pub(super) async fn build(
     };
     // A build does not fail for the loss of its output.
     let (solved, _) = tokio::join!(solve.boxed(), follow.boxed());
-    let mut response = solved.map_err(|status| CallError::failed(status.message()))?.into_inner();
-    let id = response.results.remove("containerimage.digest");
+    let id = solved?.results.remove("containerimage.digest");
     id.map(|id| ImageId(id.into())).ok_or_else(|| CallError::failed("no image was built"))
 }
 
@@ -148,6 +143,25 @@ pub(super) async fn connect(engine: &Engine) -> Result<Channel, CallError> {
     let endpoint = Endpoint::from_static("http://docker").connect_timeout(QUERY_TIMEOUT);
     let channel = endpoint.connect_with_connector(connector).boxed().await;
     channel.map_err(|error| CallError::failed(with_causes(&error)))
+}
+
+/// Calls a method that answers with one message.
+pub(super) async fn call<Question, Answer>(
+    channel: &Channel,
+    method: &'static str,
+    question: Question,
+) -> Result<Answer, CallError>
+where
+    Question: Message + 'static,
+    Answer: Message + Default + 'static,
+{
+    let call = async {
+        let path = PathAndQuery::from_static(method);
+        let codec = ProstCodec::<Question, Answer>::default();
+        client(channel).await?.unary(Request::new(question), path, codec).await
+    };
+    let response = call.boxed().await.map_err(|status| CallError::failed(status.message()))?;
+    Ok(response.into_inner())
 }
 
 /// A client that is ready for one call.

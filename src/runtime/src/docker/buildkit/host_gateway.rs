@@ -3,11 +3,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use futures_util::FutureExt;
-use hyper::http::uri::PathAndQuery;
 use prost::Message;
-use tonic::Request;
-use tonic_prost::ProstCodec;
 
 use super::control;
 use crate::{
@@ -21,7 +17,7 @@ use crate::{
 
 const LIST_WORKERS_METHOD: &str = "/moby.buildkit.v1.Control/ListWorkers";
 
-/// The first releases of Docker 23 and 24 lack this label.
+/// The first releases of Docker 23, 24 and 25 lack this label.
 const ADDRESS_LABEL: &str = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";
 
 #[derive(Clone, PartialEq, Message)]
@@ -36,36 +32,28 @@ struct Worker {
     labels: BTreeMap<String, String>,
 }
 
-/// The request with an address for each `host-gateway`, or the reason why it can't have one.
+/// The request with an address for each `host-gateway`. `None` if it has such an entry, and the engine does not report the address.
 pub(super) async fn resolve(
     engine: &Engine,
     request: &BuildRequest,
-) -> Result<BuildRequest, String> {
+) -> Result<Option<BuildRequest>, CallError> {
     let mut request = request.clone();
-    for (_, address) in &mut request.extra_hosts {
-        if address == HOST_GATEWAY {
-            let found = find_address(engine).await.map_err(|error| {
-                format!("can't find the address of `{HOST_GATEWAY}`: {}", error.message())
-            })?;
-            *address = found.to_string();
-        }
+    let addresses = request.extra_hosts.iter_mut().map(|(_, address)| address);
+    let unresolved: Vec<&mut String> = addresses.filter(|it| *it == HOST_GATEWAY).collect();
+    if unresolved.is_empty() {
+        return Ok(Some(request));
     }
-    Ok(request)
+    let Some(gateway) = engine.with_timeout(QUERY_TIMEOUT, find_address(engine)).await? else {
+        return Ok(None);
+    };
+    for address in unresolved {
+        *address = gateway.to_string();
+    }
+    Ok(Some(request))
 }
 
-async fn find_address(engine: &Engine) -> Result<IpAddr, CallError> {
+async fn find_address(engine: &Engine) -> Result<Option<IpAddr>, CallError> {
     let channel = control::connect(engine).await?;
-    let mut request = Request::new(());
-    request.set_timeout(QUERY_TIMEOUT);
-    let call = async {
-        let path = PathAndQuery::from_static(LIST_WORKERS_METHOD);
-        let codec = ProstCodec::<(), ListWorkersResponse>::default();
-        control::client(&channel).await?.unary(request, path, codec).await
-    };
-    let response = call.boxed().await.map_err(|status| CallError::failed(status.message()))?;
-    let mut workers = response.get_ref().workers.iter();
-    let address = workers.find_map(|worker| worker.labels.get(ADDRESS_LABEL)?.parse().ok());
-    address.ok_or_else(|| {
-        CallError::failed(format!("Docker {} does not report it to clients", engine.version))
-    })
+    let response: ListWorkersResponse = control::call(&channel, LIST_WORKERS_METHOD, ()).await?;
+    Ok(response.workers.iter().find_map(|worker| worker.labels.get(ADDRESS_LABEL)?.parse().ok()))
 }

@@ -42,6 +42,7 @@ use super::{
     errors::{CallError, error_context},
     flavour::Flavour,
     http_client, images,
+    podman::HOST_GATEWAY,
 };
 use crate::{BuildMemory, BuildRequest, Credentials, RuntimeError, progress::Reporter};
 
@@ -157,14 +158,6 @@ async fn build_inputs(
     Ok(id)
 }
 
-/// The request as [BuildKit's own API](control) takes it, or the reason why the build can't use that API.
-async fn control_request(engine: &Engine, request: &BuildRequest) -> Result<BuildRequest, String> {
-    if engine.api < BUILDKIT_LIMITS_API {
-        return Err(format!("that needs Docker 23, and this is {}", engine.version));
-    }
-    host_gateway::resolve(engine, request).await
-}
-
 /// The build options as a query. Without `networkmode`, the build uses the default network.
 fn query(engine: &Engine, request: &BuildRequest, session: &str) -> String {
     let args = request.args.iter();
@@ -225,22 +218,33 @@ impl Output {
         has_secrets: bool,
     ) -> Result<ImageId, CallError> {
         if limit.is_some() || has_secrets {
-            match control_request(engine, request).await {
-                Ok(request) => {
-                    return self.solve(engine, &request, session, limit, has_secrets).await;
-                }
-                Err(why) => {
-                    if limit.is_some() {
-                        self.reporter.line(format!("No memory limit: {why}"));
-                    }
-                    if has_secrets && engine.api >= BUILDKIT_LIMITS_API {
-                        self.reporter.line(format!("{KEPT_OUTPUT}: {why}"));
-                    }
+            if engine.api < BUILDKIT_LIMITS_API {
+                self.report_no_limit(
+                    limit,
+                    &format!("that needs Docker 23, and this is {}", engine.version),
+                );
+            } else if let Some(request) = host_gateway::resolve(engine, request).await? {
+                return self.solve(engine, &request, session, limit, has_secrets).await;
+            } else {
+                let why = format!(
+                    "Docker {} does not report the address of `{HOST_GATEWAY}`",
+                    engine.version
+                );
+                self.report_no_limit(limit, &why);
+                if has_secrets {
+                    self.reporter.line(format!("{KEPT_OUTPUT}: {why}"));
                 }
             }
         }
         self.follow(engine, &format!("/v{}/build?{}", engine.api, query(engine, request, session)))
             .await
+    }
+
+    /// Says why a build that should have a memory limit has none.
+    fn report_no_limit(&mut self, limit: Option<BuildMemory>, why: &str) {
+        if limit.is_some() {
+            self.reporter.line(format!("No memory limit: {why}"));
+        }
     }
 
     /// Builds with BuildKit's own API.
