@@ -142,10 +142,21 @@ fn a_failure_of_iptables_is_not_taken_for_a_docker_without_rules() {
     let lab = Lab::start(&[""], &["--no-cluster"]);
     deploy(&lab.nodes, "a", ADMIN);
     lab.nodes.run("a", &["init"]);
+    let failing = FLAKY_IPTABLES.replace("% 2)) = 0", "% 2)) = never");
+    lab.add_program("iptables", &failing);
+    let (has_succeeded, messages) = lab.up(ADMIN);
+    assert!(!has_succeeded && messages.contains("list Docker's firewall rules"), "{messages}");
+
     lab.add_program("iptables", FLAKY_IPTABLES);
+    lab.nodes.shell("a", "rm /run/listings");
     deploy(&lab.nodes, "a", ADMIN);
     let listings: u32 = lab.nodes.shell("a", "wc -l </run/listings").parse().unwrap();
     assert!(listings >= 2, "{listings}");
+
+    // The project is in the mesh now, so the settings lead only to warnings.
+    lab.add_program("iptables", &failing);
+    let (has_succeeded, messages) = lab.up(&ADMIN.replace("8090", "8091"));
+    assert!(has_succeeded && messages.contains("can't tell whether more clients"), "{messages}");
 }
 
 #[test]

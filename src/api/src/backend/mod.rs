@@ -253,8 +253,11 @@ pub trait Doctor: Send + Sync {
 
     /// Whether Docker has firewall rules of its own, by which its published ports bypass the host's.
     #[doc(hidden)]
-    fn has_docker_firewall(&self, _has_published_ports: bool) -> BoxFuture<'_, bool> {
-        Box::pin(async { true })
+    fn has_docker_firewall(
+        &self,
+        _has_published_ports: bool,
+    ) -> BoxFuture<'_, Result<bool, String>> {
+        Box::pin(async { Ok(true) })
     }
 
     /// Finds out whether an address could become a floating address. Takes a second.

@@ -26,7 +26,7 @@ use crate::{
     access::confinement::Trust,
     app::App,
     problem::{ApiError, ApiResult},
-    routes::engine,
+    routes::{engine, firewall},
 };
 
 /// How containers get the OCI hook.
@@ -84,14 +84,27 @@ pub(super) async fn findings(
 pub(super) async fn warnings_without_move(app: &App, project: &ProjectSpec) -> Vec<FieldError> {
     let Some(docker) = app.backend.runtime.docker_api() else { return vec![] };
     // The containers may run on other nodes, so this engine must not hold up the plan.
-    let Ok(Ok(settings)) = timeout(SETTINGS_TIMEOUT, engine::settings(app, docker)).await else {
-        return vec![];
+    let settings = match timeout(SETTINGS_TIMEOUT, engine::settings(app, docker)).await {
+        Ok(Ok(settings)) => settings,
+        Ok(Err(error)) => return unchecked_ports(project, &error.to_string()),
+        Err(_) => return unchecked_ports(project, "Docker did not respond in time"),
     };
     let Differences { mut wider_access, others } = engine_settings::compare(project, &settings);
     if app.backend.view().state.deployments().get(&project.name).is_none() {
         wider_access.extend(others);
     }
     wider_access
+}
+
+/// The warnings for a project's published ports if the engine's settings are unknown.
+fn unchecked_ports(project: &ProjectSpec, why: &str) -> Vec<FieldError> {
+    let message = format!(
+        "can't tell whether more clients reach these ports than with this node's Docker: {why}"
+    );
+    let publishing = project.services.values().filter(|it| firewall::is_open(it));
+    publishing
+        .map(|it| FieldError::new(&["services", it.name.as_str(), "ports"], message.clone()))
+        .collect()
 }
 
 /// For a project in the mesh that moves no containers: the services on an engine's network that their proxy would not find

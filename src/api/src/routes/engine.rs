@@ -43,16 +43,24 @@ async fn show(State(app): State<App>) -> ApiResult<Json<EngineContents>> {
 
 /// The settings of this node's engine.
 pub(crate) async fn settings(app: &App, docker: &Docker) -> Result<EngineSettings, RuntimeError> {
-    let settings = read_settings(app, docker).await?;
-    // Docker also seems to have no firewall rules if its last published port closes between the listing of its containers and that
-    // of its rules, or if `iptables` fails because the rules are changing. So that result counts only if it is repeated.
-    if settings.is_behind_host_firewall { read_settings(app, docker).await } else { Ok(settings) }
+    match read_settings(app, docker).await {
+        // Docker also seems to have no firewall rules if its last published port closes between the listing of its containers and
+        // that of its rules. And `iptables` can fail while the rules change.
+        Ok(EngineSettings { is_behind_host_firewall: true, .. })
+        | Err(RuntimeError::Failed { .. }) => read_settings(app, docker).await,
+        result => result,
+    }
 }
 
 async fn read_settings(app: &App, docker: &Docker) -> Result<EngineSettings, RuntimeError> {
     let mut settings = docker.network_settings().await?;
-    settings.is_behind_host_firewall = docker.flavour().await? == Flavour::Docker
-        && !app.backend.doctor.has_docker_firewall(settings.has_published_ports).await;
+    if docker.flavour().await? == Flavour::Docker {
+        let has_rules = app.backend.doctor.has_docker_firewall(settings.has_published_ports).await;
+        settings.is_behind_host_firewall = !has_rules.map_err(|why| RuntimeError::Failed {
+            operation: "list Docker's firewall rules".to_owned(),
+            why,
+        })?;
+    }
     Ok(settings)
 }
 

@@ -267,8 +267,14 @@ impl api::Doctor for Doctor {
         })
     }
 
-    fn has_docker_firewall(&self, has_published_ports: bool) -> BoxFuture<'_, bool> {
-        Box::pin(fizz_network::firewall::has_docker_rules(has_published_ports))
+    fn has_docker_firewall(
+        &self,
+        has_published_ports: bool,
+    ) -> BoxFuture<'_, Result<bool, String>> {
+        Box::pin(async move {
+            let has_rules = fizz_network::firewall::has_docker_rules(has_published_ports).await;
+            has_rules.map_err(|error| error.to_string())
+        })
     }
 
     fn check_peer(&self, peer: NodeId) -> BoxFuture<'_, Result<wire::PeerCheck, String>> {

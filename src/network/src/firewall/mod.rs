@@ -61,6 +61,25 @@ pub enum FirewallError {
     },
 }
 
+impl FirewallError {
+    /// Whether the program is not installed, or a chain or table does not exist. A daemon without root sees none.
+    fn is_absence(&self) -> bool {
+        // Some versions of iptables call a missing chain incompatible.
+        const PHRASES: [&str; 6] = [
+            "No chain/target/match",
+            "is incompatible",
+            "does not exist",
+            "No such file",
+            "Permission denied",
+            "not permitted",
+        ];
+        match self {
+            Self::Program { error, .. } => error.kind() == io::ErrorKind::NotFound,
+            Self::Refused { message, .. } => PHRASES.iter().any(|phrase| message.contains(phrase)),
+        }
+    }
+}
+
 /// Replaces this node's table.
 pub async fn apply(rules: &Rules) -> Result<(), FirewallError> {
     commit(&rules.text()).await
@@ -172,10 +191,22 @@ pub async fn iptables_rules() -> Result<Vec<(&'static str, String)>, FirewallErr
 
 /// Whether Docker has its rules for published ports in iptables or nftables. With `"iptables": false` it has none, but
 /// its empty chains may be left from before. So if it has published a port, there must be a rule that forwards one.
-pub async fn has_docker_rules(has_published_ports: bool) -> bool {
-    let is_in_use = |rules: String| !has_published_ports || rules.to_lowercase().contains("dnat");
-    run("iptables", &["-w", "-t", "nat", "-S", "DOCKER"], "").await.is_ok_and(is_in_use)
-        || run("nft", &["list", "table", "ip", "docker-bridges"], "").await.is_ok_and(is_in_use)
+pub async fn has_docker_rules(has_published_ports: bool) -> Result<bool, FirewallError> {
+    let listings: [(_, &[&str]); 2] = [
+        ("iptables", &["-w", "-t", "nat", "-S", "DOCKER"]),
+        ("nft", &["list", "table", "ip", "docker-bridges"]),
+    ];
+    let mut result = Ok(false);
+    for (program, arguments) in listings {
+        match run(program, arguments, "").await {
+            Ok(rules) if !has_published_ports || rules.to_lowercase().contains("dnat") => {
+                return Ok(true);
+            }
+            Err(error) if !error.is_absence() => result = Err(error),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    result
 }
 
 async fn run(
