@@ -27,11 +27,12 @@ compiled() {
     as_user env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__ "$@"
 }
 
-# Optimises Fizz's own crates, and keeps their assertions. At level 1 they would call the libraries' unoptimised copies of
-# generic functions, and with several units each would be optimised twice.
+# Optimises those of Fizz's crates that the simulator runs, and keeps their assertions. At level 1 they would call the libraries'
+# unoptimised copies of generic functions, and with several units each would be optimised twice.
 optimised_simulator() {
-    local settings=() crate
-    for crate in $(as_user cargo tree --locked --workspace --depth 0 --prefix none | cut -d ' ' -f 1); do
+    local settings=() crates crate
+    crates=$(as_user cargo tree --locked --package fizz-node --package fizz-testing --edges normal --prefix none)
+    for crate in fizz $(grep -o '^fizz-[a-z]*' <<<"$crates" | sort -u); do
         settings+=(--config "profile.dev.package.$crate.opt-level=2" --config "profile.dev.package.$crate.codegen-units=1")
     done
     as_user env CARGO_INCREMENTAL=0 cargo test --locked "${settings[@]}" --test sim "$@"
