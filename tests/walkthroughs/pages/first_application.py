@@ -74,6 +74,8 @@ def push_failing_version(reader: Reader, machines: Machines, laptop: str) -> Non
     reader.run(laptop, "curl")
     assert "back to 1" in reader.run(SERVER, "fizz history")
     reader.run(SERVER, "fizz history shop --logs")
+    # A reader is slower than the rollback's migration. `fizz rollback` skips a version that is superseded before that ends.
+    wait_until("version 3 has rolled out", lambda: "rolling out" not in machines.shell(SERVER, "fizz history shop"))
 
 
 def fix(reader: Reader, machines: Machines, laptop: str) -> None:
