@@ -1,5 +1,6 @@
 """Stopping, starting and scaling services."""
 
+from command_line import Refused
 from installation import Installation
 from judge import Violation
 from shop import Shop
@@ -82,8 +83,13 @@ def expect_count(shop: Installation, kind: str, count: int, command: str) -> Non
 def pause(shop: Installation, what: str, end: str) -> None:
     services = [shop.version.database] if what == "database" else []
     shop.plan_outage()
-    with shop.exposed():
-        shop.fizz.must("pause", *services)
+    try:
+        with shop.exposed():
+            shop.fizz.must("pause", *services)
+    except Refused:
+        # It may have reached some nodes, and the repair resumes no paused container.
+        shop.insist(lambda: shop.fizz.must("unpause", *services))
+        raise
     if not shop.has_fault and not shop.cluster.containers_on(shop.nodes["owner"], "paused"):
         raise Violation(5, "`fizz pause` succeeded, but the database is not paused")
     shop.insist(lambda: shop.fizz.must(end, *services))
