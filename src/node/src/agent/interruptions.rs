@@ -1,7 +1,7 @@
 //! Containers that ended because their machine or their runtime went down. They start again unless the Compose file says
 //! `restart: "no"`, just as they would on another node if this one stayed down.
 
-use fizz_cluster::state::{ContainerReason, ContainerRecord, DesiredState, Outage};
+use fizz_cluster::state::{ContainerReason, ContainerRecord, Outage};
 use fizz_model::{ContainerEvent, ContainerId, spec::RestartCondition};
 
 use super::ContainerAgent;
@@ -34,7 +34,7 @@ impl ContainerAgent {
 pub(super) fn is_interrupted(store: &Store, container: &ContainerRecord, status: i64) -> bool {
     let key = &container.service;
     let has_completed = status == 0 && store.projects.is_awaited_to_complete(key);
-    store.state.services().get(key).is_some_and(|it| it.desired_state == DesiredState::Run)
+    store.is_meant_to_run(key)
         && container.one_off.is_none()
         && !container.stopped_on_request
         && !container.is_terminating()

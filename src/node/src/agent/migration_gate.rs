@@ -145,7 +145,7 @@ fn is_obsolete_init_container(store: &Store, key: &ServiceKey) -> bool {
     let service = init_container_of(store, key).and_then(|name| name.parse().ok());
     let Some(service) = service else { return false };
     let owner = ServiceKey { project: key.project.clone(), service };
-    store.state.services().get(&owner).is_some_and(|it| it.desired_state == DesiredState::Run)
+    store.is_meant_to_run(&owner)
         && store
             .projects
             .spec_of(&owner)

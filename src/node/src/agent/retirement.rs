@@ -63,7 +63,7 @@ pub(super) fn rivalries(
                 let retiring = key.service.clone();
                 let will_end = makes_room
                     || !placements.assignments(&successor).is_empty()
-                    || !is_wanted(store, &key);
+                    || !store.is_meant_to_run(&key);
                 rivalries.push(Rivalry { successor, retiring, reason, makes_room, will_end });
             }
         }
@@ -74,11 +74,8 @@ pub(super) fn rivalries(
 /// Whether a service should run, or still has a replica's container, which keeps its ports and its name until it is removed.
 fn is_present(store: &Store, key: &ServiceKey) -> bool {
     let mut containers = store.containers.of_service(key);
-    is_wanted(store, key) || containers.any(|it| it.one_off.is_none() && store.is_alive(it.node))
-}
-
-fn is_wanted(store: &Store, key: &ServiceKey) -> bool {
-    store.state.services().get(key).is_some_and(|it| it.desired_state == DesiredState::Run)
+    store.is_meant_to_run(key)
+        || containers.any(|it| it.one_off.is_none() && store.is_alive(it.node))
 }
 
 fn rivalry_reason(

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::state::DesiredState;
 use fizz_model::{NodeId, ProjectName, ServiceKey};
 use fizz_scheduler::{NodeInfo, NodeTable, Schedulability};
 
@@ -82,10 +81,10 @@ fn taken_over(store: &Store, at_risk: &BTreeSet<&ServiceKey>, now: Now) -> BTree
         }
     }
     services.retain(|key| {
-        let should_run =
-            store.state.services().get(key).is_some_and(|it| it.desired_state == DesiredState::Run);
         let is_job = store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_job());
-        should_run && !is_job && store.containers.of_service(key).all(|it| it.node != store.me)
+        store.is_meant_to_run(key)
+            && !is_job
+            && store.containers.of_service(key).all(|it| it.node != store.me)
     });
     services
 }

@@ -27,9 +27,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::{
     gossip::Input,
-    state::{Change, ClusterState, NodeRecord},
+    state::{Change, ClusterState, DesiredState, NodeRecord},
 };
-use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, ProvenTime, Random};
+use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, ProvenTime, Random, ServiceKey};
 
 use super::{
     Effect, Now,
@@ -148,5 +148,10 @@ impl Store {
             self.cluster.add_pending_batch(batch, &self.state);
         }
         self.pending_output.flush()
+    }
+
+    /// Whether a service exists, and is neither stopped nor being removed. It may have no replicas.
+    pub(crate) fn is_meant_to_run(&self, key: &ServiceKey) -> bool {
+        self.state.services().get(key).is_some_and(|it| it.desired_state == DesiredState::Run)
     }
 }
