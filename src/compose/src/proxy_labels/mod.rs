@@ -2,11 +2,12 @@
 //! caddy-docker-proxy and nginx-proxy.
 //!
 //! The reader for each proxy turns labels into [claims](claim): what that proxy does with which requests. [`resolve`]
-//! turns the claims into routes, and [`encode`] writes these into the model. Two invariants hold:
+//! turns the claims into routes, and [`encode`] writes these into the model. Three invariants hold:
 //!
 //! - Labels cause warnings only. Every derived route is valid, so a file that Docker Compose loads still loads.
 //! - Labels never expose more than the original proxy did. What Fizz does not understand may restrict access, unless it
 //!   is known to be harmless, and its requests are denied ([`verdict`]).
+//! - The printed model loads with the same routes, although it still has the labels.
 
 mod auth_service;
 mod caddy;
@@ -124,6 +125,8 @@ impl<'a> Project<'a> {
         }
         let mut routes = written_routes(&self.services);
         let written = routes.len();
+        let mut claimed = BTreeSet::new();
+        let mut has_inactive_proxy = false;
         for source in SOURCES {
             let claims = self.claims(source, warnings)?;
             let proxies = original_proxy::services_of(&self.services, source);
@@ -136,18 +139,20 @@ impl<'a> Project<'a> {
                     && label_source(**service).is_none_or(|own| own == source)
             });
             let routable: BTreeSet<&str> = routable.map(|service| service.name).collect();
-            if !proxies.is_empty() {
-                // The printed model lacks the proxy. If it is loaded, the labels must not get routes for that reason.
-                let denied = claims.iter().filter(|claim| matches!(claim.action, Action::Deny(_)));
-                let denied = denied.filter(|claim| routable.contains(claim.service));
-                by_service.extend(denied.map(|claim| (claim.service.to_owned(), Vec::new())));
-            }
+            let targets = claims.iter().map(|claim| claim.service);
+            claimed.extend(targets.filter(|service| routable.contains(service)));
+            has_inactive_proxy |= !proxies.is_empty();
             let derived = Resolver { source, taken: &routes, routable: &routable, warnings }
                 .resolve(claims)?;
             routes.extend(derived);
         }
         if routes.len() > ROUTES_MAX {
             return Err(TooManyCells);
+        }
+        if has_inactive_proxy || routes.len() > written {
+            // The printed model lacks that proxy, and has the derived routes as written ones, so its labels would mean
+            // something else. An empty list keeps them from giving routes to a service that has none now.
+            by_service.extend(claimed.into_iter().map(|service| (service.to_owned(), Vec::new())));
         }
         for (service, route) in routes.into_iter().skip(written) {
             by_service.entry(service.to_owned()).or_default().push(route);

@@ -183,6 +183,19 @@ fn of_two_services_with_the_same_rule_the_first_gets_the_route() {
 }
 
 #[test]
+fn a_service_without_routes_gets_none_when_the_printed_model_is_loaded() {
+    let denied = |rule: &str| service(&format!("R.same.rule={rule}"));
+    let outcome = Outcome::of(json!({
+        "a": denied("Host(`a`)"),
+        "b": denied("Host(`a`) && PathPrefix(`/b`)"),
+        "unlabelled": {},
+    }));
+    outcome.assert(&["a a deny off"], &["services.a.labels", "services.b.labels"]);
+    assert_eq!(outcome.http("b"), &json!([]));
+    assert!(outcome.http("unlabelled").is_null());
+}
+
+#[test]
 fn labels_are_left_to_a_proxy_of_the_project() {
     let web = service("R.a.rule=Host(`a`)\ntraefik.unknown=1");
     for proxy in [
@@ -279,12 +292,34 @@ const ANY_LABEL: &str = concat!(
     r"|caddy(_1)?\.(handle_path|header)=[/a* -]{0,4}",
 );
 
+/// A Traefik that a profile turns off, so that the printed model lacks its settings.
+fn any_inactive_traefik() -> impl Strategy<Value = Json> {
+    let flags = vec![
+        "--entrypoints.web.address=:80",
+        "--entrypoints.websecure.address=:443",
+        "--entrypoints.web.http.redirections.entrypoint.to=websecure",
+        "--entrypoints.websecure.http.middlewares=m",
+        "--providers.docker.exposedbydefault=false",
+    ];
+    let ports = prop::sample::subsequence(vec!["80:80", "443:443"], 0..=2);
+    (prop::sample::subsequence(flags, 0..=5), ports).prop_map(|(flags, ports)| {
+        json!({"image": "traefik:v3", "profiles": ["old"], "command": flags, "ports": ports})
+    })
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn no_labels_make_a_file_invalid(labels in prop::collection::vec(prop::collection::btree_set(ANY_LABEL, 0..10), 2)) {
+    fn any_labels_give_a_valid_model_that_loads_as_it_is_printed(
+        labels in prop::collection::vec(prop::collection::btree_set(ANY_LABEL, 0..10), 2),
+        traefik in prop::option::of(any_inactive_traefik()),
+    ) {
         let lines = |index: usize| labels[index].iter().cloned().collect::<Vec<_>>().join("\n");
-        Outcome::of(json!({"a": service(&lines(0)), "b": service(&lines(1))}));
+        let mut services = json!({"a": service(&lines(0)), "b": service(&lines(1))});
+        if let Some(traefik) = traefik {
+            services["proxy"] = traefik;
+        }
+        Outcome::of(services);
     }
 }

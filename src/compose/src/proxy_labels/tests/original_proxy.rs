@@ -101,6 +101,18 @@ fn a_router_for_any_host_stays_without_a_route_when_the_printed_model_is_loaded(
 }
 
 #[test]
+fn a_router_whose_entry_point_redirects_stays_without_a_route_when_the_printed_model_is_loaded() {
+    let command = [
+        "--entrypoints.web.address=:80",
+        "--entrypoints.websecure.address=:443",
+        "--entrypoints.web.http.redirections.entrypoint.to=websecure",
+    ];
+    let proxy = traefik(&json!({"command": command, "ports": ["80:80", "443:443"]}));
+    let web = service("R.a.rule=Host(`a`)\nR.a.entrypoints=web");
+    Outcome::of(json!({"proxy": proxy, "web": web})).assert(&[], &[]);
+}
+
+#[test]
 fn a_router_that_only_redirects_gets_a_route_that_forwards_nothing() {
     let with_labels = |labels: &str| {
         let labels = format!(
