@@ -3,8 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    #[cfg(target_os = "linux")]
-    return fizz::entrypoint::run();
-    #[cfg(not(target_os = "linux"))]
-    return fizz::cli::run_client();
+    fizz::run()
 }

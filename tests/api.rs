@@ -33,8 +33,6 @@ mod openapi;
 mod plans;
 #[path = "api/project_rights.rs"]
 mod project_rights;
-#[path = "api/released_program.rs"]
-mod released_program;
 #[path = "api/rollouts.rs"]
 mod rollouts;
 #[path = "api/scrapes.rs"]

@@ -2,7 +2,7 @@
 # Stands in for rustdoc in `cargo test --doc`, which passes it the existing build of the tests. `cargo doc` would check every
 # dependency again.
 #
-# It runs rustdoc's lints and the examples. If FIZZ_TEST_RUSTDOC_JSON names a folder, it describes the crate there instead.
+# It runs rustdoc's lints and the examples.
 set -eu
 [[ " $* " == *" --test "* ]] || exec rustdoc "$@"
 words=() before=
@@ -10,7 +10,6 @@ for word in "$@"; do
     [[ $word == --test || $word == --test-run-directory || $before == --test-run-directory ]] || words+=("$word")
     before=$word
 done
-[[ -z ${FIZZ_TEST_RUSTDOC_JSON:-} ]] || exec "${0%/*}/library/rustdoc" "${words[@]}" --out-dir "$FIZZ_TEST_RUSTDOC_JSON"
 # Links to private items are valid, because those items are documented, too. With --check, no pages are written.
 RUSTC_BOOTSTRAP=1 rustdoc "${words[@]}" -Z unstable-options --check --document-private-items \
     -D warnings -A rustdoc::private_intra_doc_links

@@ -116,7 +116,7 @@ const DIRECT_HTTP_CLIENTS: &[&str] = &[
 ];
 
 /// The crates whose types are meant for JSON, and not for postcard.
-const JSON_CRATES: &[&str] = &["cli", "compat", "registry", "runtime", "wire"];
+const JSON_CRATES: &[&str] = &["cli", "registry", "runtime", "wire"];
 
 /// The attributes of serde that need a self-describing format. With them, postcard writes what it cannot read.
 const JSON_ATTRIBUTES: &[&str] = &["flatten", "skip_serializing_if", "tag", "untagged"];
@@ -179,22 +179,6 @@ fn requests_to_outside_servers_honour_the_proxies() {
                 "this ignores `HTTPS_PROXY`; use `fizz_io::connect::send_to_url`".to_owned()
             })
         })
-    });
-}
-
-/// An inner item has no public path, so only a member of a released type has to be hidden.
-#[test]
-fn only_members_are_hidden() {
-    check_files(Path::new("src"), |source| {
-        let lines: Vec<&str> = source.text.lines().collect();
-        let hidden = (0..lines.len()).filter(|index| lines[*index] == "#[doc(hidden)]");
-        let items = hidden.filter(|index| {
-            let item = lines[*index..].iter().find(|line| !line.starts_with(['#', '/']));
-            item.is_some_and(|item| !item.starts_with("impl"))
-        });
-        let message =
-            "an item that the root crate does not list promises nothing; remove the attribute";
-        items.map(|index| Violation::at(source, index + 1, message.to_owned())).collect()
     });
 }
 
@@ -334,9 +318,7 @@ fn has_prefix(path: &[String], prefix: &[&str]) -> bool {
 }
 
 fn check_layout(source: &Source) -> Vec<Violation> {
-    if source.crate_name().is_some_and(|name| JSON_CRATES.contains(&name))
-        || source.file.starts_with("src/compat/src/wire")
-    {
+    if source.crate_name().is_some_and(|name| JSON_CRATES.contains(&name)) {
         return vec![];
     }
     let violation = |(offset, _)| {

@@ -4,7 +4,7 @@
 # The suite of a Rust test follows from its module (rust_tests.sh). Each other suite is in one of these lists, and has a
 # function: `suite_deep_site` runs `deep-site`.
 
-SUITES_THAT_BUILD=(docs-and-benches library)
+SUITES_THAT_BUILD=(docs-and-benches)
 # These run beside the end-to-end tests. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
 SUITES_BESIDE=(
     observer deep-portability deep-packaging deep-walkthroughs deep-examples deep-observer deep-observer-machines
@@ -99,10 +99,6 @@ run_chosen() {
 suite_docs_and_benches() {
     tests "docs and doctests" compiled env RUSTDOC="$PWD/tests/rustdoc.sh" cargo test --locked --doc
     check "benches" measures
-}
-
-suite_library() {
-    tests "library" compiled tests/library.sh
 }
 
 suite_recipes() {

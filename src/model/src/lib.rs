@@ -27,7 +27,6 @@ mod principal;
 mod random;
 mod project_rights;
 pub mod registry;
-mod released;
 mod schedule;
 mod secret;
 mod secret_texts;

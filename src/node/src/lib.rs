@@ -34,7 +34,6 @@ mod projects;
 pub mod reboot;
 mod refusal;
 mod rehearsal;
-mod released;
 mod request;
 mod response;
 mod secrets;

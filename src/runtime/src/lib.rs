@@ -22,7 +22,6 @@ mod none;
 mod options;
 mod progress;
 mod registry_client;
-mod released;
 mod signals;
 mod terminal;
 mod traffic;

@@ -22,7 +22,6 @@ mod local_resources;
 mod colocation;
 mod crowding;
 mod full_disks;
-mod released;
 mod request;
 mod turns;
 mod usage;

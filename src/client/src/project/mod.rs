@@ -7,7 +7,6 @@ mod local_files;
 mod mount_forms;
 mod outline;
 mod project_files;
-mod released;
 mod remote;
 mod selection;
 mod stand_in;

@@ -449,13 +449,12 @@ impl ClusterState {
 
 /// Derives the method that returns each collection.
 macro_rules! derive_accessors {
-    ($(@$attribute:meta;)? $(
+    ($(
         $(#[$_doc:meta])*
         $Kind:ident $(($_key:ident: $Key:ty))? => $Record:ty {
             collection: $vis:vis $name:ident as $Crdt:ident, $($_columns:tt)*
         }
     )*) => {
-        $(#[$attribute])?
         impl ClusterState {
             $(
                 #[doc = concat!("The records that [`Change::", stringify!($Kind), "`] writes.")]
@@ -467,8 +466,7 @@ macro_rules! derive_accessors {
         }
     };
 }
-released_kinds!(derive_accessors);
-newer_kinds!(derive_accessors, @doc(hidden););
+record_kinds!(derive_accessors);
 
 fn has_left_state(record: &NodeRecord) -> bool {
     record.state == NodeState::Left

@@ -1,12 +1,9 @@
 //! Updates of the replicated state.
 
-use std::sync::OnceLock;
-
 use super::{
     change::{ChangedRecord, Collection, RecordKey, Write},
     clock::{Dot, HybridClock, WriterId},
     encoding_version::EncodingVersion,
-    released_forms,
 };
 
 /// A change of the state. It must become durable as a whole before peers receive its writes.
@@ -33,32 +30,16 @@ pub struct StateUpdate {
     pub(super) clock: Option<HybridClock>,
     /// The writer id of this node, if it has changed.
     pub(super) writer: Option<WriterId>,
-    /// `writes` in their released form, once a program has asked for them.
-    pub(super) released_writes: Cache<Vec<released_forms::Write>>,
 }
-
-/// A value that is computed when it is first needed. It does not count in comparisons.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Cache<T>(pub(super) OnceLock<T>);
-
-impl<T> PartialEq for Cache<T> {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl<T> Eq for Cache<T> {}
 
 impl StateUpdate {
     /// The new live writes, which peers may not have yet.
     #[must_use]
-    #[doc(hidden)]
     pub fn new_writes(&self) -> &[Write] {
         &self.writes
     }
 
     /// The records that this update may have changed, so that what depends on them is reconciled.
-    #[doc(hidden)]
     pub fn affected_records(&self) -> impl Iterator<Item = ChangedRecord<'_>> {
         let written = self.writes.iter().filter_map(|write| write.change.changed_record());
         written.chain(self.dropped.iter().filter_map(|(key, _)| key.changed_record()))
@@ -74,7 +55,7 @@ impl StateUpdate {
 /// The outcome of applying a peer's write.
 #[must_use = "a new write must be made durable"]
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "it is released, and most writes are new")]
+#[expect(clippy::large_enum_variant, reason = "most writes are new")]
 pub enum ApplyOutcome {
     /// The write was new and is applied.
     Applied(StateUpdate),

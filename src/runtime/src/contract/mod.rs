@@ -103,13 +103,6 @@ pub trait Runtime: Send + Sync + 'static {
     /// What only Docker's API offers, if the runtime is Docker or Podman. These share their machine with other tools.
     #[doc(hidden)]
     fn docker_api(&self) -> Option<&Docker> {
-        // A runtime of another crate may offer it only through the released method.
-        self.as_any()?.downcast_ref()
-    }
-
-    /// The released form of [`Self::docker_api`].
-    #[doc(hidden)]
-    fn as_any(&self) -> Option<&dyn std::any::Any> {
         None
     }
 

@@ -179,10 +179,6 @@ impl Runtime for Docker {
         Some(self)
     }
 
-    fn as_any(&self) -> Option<&dyn std::any::Any> {
-        Some(self)
-    }
-
     fn list_containers(&self, node: NodeId) -> Reply<'_, Vec<ObservedContainer>> {
         Box::pin(async move { containers::list(&*self.connection.engine().await?, node).await })
     }

@@ -216,7 +216,7 @@ macro_rules! newer_kinds {
 }
 pub(super) use newer_kinds;
 
-/// The first rows of [`record_kinds`]: the kinds that the library's [released enums](super::released_forms) have. It passes them to
+/// The first rows of [`record_kinds`]: the kinds of release 0.6. It passes them to
 /// `$derive`, followed by the other rows.
 macro_rules! released_kinds {
     ($derive:ident $($newer_rows:tt)*) => {
