@@ -140,7 +140,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(16);
+    pub const NEWEST: Self = Self(17);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
