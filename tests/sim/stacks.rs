@@ -214,6 +214,8 @@ impl Stack {
             "test": ["CMD", "true"], "interval": "1s", "start_interval": "300ms",
             "start_period": "3s", "retries": 2,
         });
+        // Without it, a container that has never been healthy would outlast the run.
+        let failure_limit = json!({"failed_after": 4});
         let mut deploy = json!({
             "update_config": {
                 "parallelism": settings.parallelism, "monitor": settings.monitor,
@@ -263,6 +265,7 @@ impl Stack {
         }
         if settings.has_health_check {
             web["healthcheck"] = health_check.clone();
+            web["x-fizz"]["health"] = failure_limit.clone();
         }
         if let Some(port) = settings.port {
             web["ports"] = json!([{"target": 80, "published": port.to_string(), "mode": "host"}]);
@@ -273,6 +276,7 @@ impl Stack {
         web["depends_on"] = json!({"db": {"condition": "service_healthy", "required": true}});
         let db = json!({
             "image": "db:1", "healthcheck": health_check, "networks": {"default": null}, "restart": "always",
+            "x-fizz": {"health": failure_limit},
         });
         json!({"web": web, "db": db})
     }

@@ -3,7 +3,7 @@
 //! The rules are those of Compose's `healthcheck`: after `retries` failures in a row a container is
 //! unhealthy; failures in the start period do not count, and the first success ends that period.
 //! Fizz adds a limit: after `failed_after` failures in a row (twice `retries` by default), the container
-//! has failed and is replaced.
+//! has failed, and is replaced if its [nature](crate::nature) allows that.
 
 use fizz_model::{
     Millis, MonotonicTime,
@@ -15,6 +15,10 @@ const INTERVAL: Millis = Millis::from_secs(30);
 const TIMEOUT: Millis = Millis::from_secs(30);
 const START_INTERVAL: Millis = Millis::from_secs(5);
 const RETRIES: u32 = 3;
+
+/// How long a container may take to pass its first check before it can fail, unless its file sets `failed_after`. Many programs
+/// migrate a database before they listen.
+const START_DEADLINE: Millis = Millis::from_secs(600);
 
 /// The delay before the first early check, and the shortest one before each further one.
 const EARLY_DELAY: Millis = Millis(50);
@@ -48,6 +52,8 @@ pub struct HealthCheck {
     pub retries: u32,
     /// The number of failures in a row after which the container has failed and is replaced.
     pub failed_after: u32,
+    /// The time after the start in which a container that has never passed a check does not fail.
+    pub start_deadline: Millis,
     /// The time after the start in which failures do not count.
     pub start_period: Millis,
     /// The time between checks in the start period.
@@ -76,6 +82,8 @@ pub struct HealthChecker {
     /// Whether the container has not passed a check yet.
     is_starting: bool,
     start_period_end: MonotonicTime,
+    /// The time before which the container does not fail. `None` once it has passed a check of this checker.
+    start_deadline: Option<MonotonicTime>,
     /// When the process started and when its first regular check is due, if it is checked early.
     early_checks: Option<(MonotonicTime, MonotonicTime)>,
     /// The number of failures in a row.
@@ -120,6 +128,7 @@ impl HealthCheck {
             timeout: duration(|spec| spec.timeout, TIMEOUT),
             retries,
             failed_after: failed_after.unwrap_or(retries.saturating_mul(2)).max(retries),
+            start_deadline: if failed_after.is_some() { Millis(0) } else { START_DEADLINE },
             start_period: duration(|spec| spec.start_period, Millis(0)),
             start_interval: duration(|spec| spec.start_interval, START_INTERVAL),
             purpose: Purpose::Health,
@@ -135,6 +144,7 @@ impl HealthCheck {
             timeout: PORT_INTERVAL,
             retries: 1,
             failed_after: u32::MAX,
+            start_deadline: START_DEADLINE,
             start_period: PORT_START_PERIOD,
             start_interval: PORT_START_INTERVAL,
             purpose: if route.source.is_some() {
@@ -152,6 +162,7 @@ impl HealthChecker {
     pub fn new(check: HealthCheck, started: MonotonicTime) -> Self {
         let start_period_end = started + check.start_period;
         let mut checker = Self {
+            start_deadline: Some(started + check.start_deadline),
             check,
             is_starting: true,
             start_period_end,
@@ -185,6 +196,7 @@ impl HealthChecker {
     ) -> Self {
         let start_period_end = now + Millis(check.start_period.0.saturating_sub(uptime.0));
         Self {
+            start_deadline: Some(now + Millis(check.start_deadline.0.saturating_sub(uptime.0))),
             check,
             is_starting,
             start_period_end,
@@ -244,6 +256,7 @@ impl HealthChecker {
             passed || (self.check.purpose == Purpose::ReadinessHint && !is_in_start_period);
         let verdict = if passed {
             self.is_starting = false;
+            self.start_deadline = None;
             self.failures = 0;
             self.early_checks = None;
             Verdict::Passed
@@ -251,7 +264,9 @@ impl HealthChecker {
             Verdict::Undecided
         } else {
             self.failures = self.failures.saturating_add(1);
-            if self.failures >= self.check.failed_after && self.failures > self.check.retries {
+            let is_over_limit =
+                self.failures >= self.check.failed_after && self.failures > self.check.retries;
+            if is_over_limit && self.start_deadline.is_none_or(|deadline| deadline <= now) {
                 Verdict::LivenessFailed
             } else if self.failures >= self.check.retries {
                 Verdict::BecameUnhealthy
@@ -308,12 +323,27 @@ mod tests {
     #[test]
     fn a_container_is_unhealthy_after_its_retries_and_fails_after_twice_as_many() {
         let mut checker = HealthChecker::new(check(), MonotonicTime(0));
+        assert_eq!(checker.record_result(true, MonotonicTime(0)), Verdict::Passed);
         let verdicts: Vec<Verdict> = (1..=4)
             .map(|number| checker.record_result(false, MonotonicTime(number * 100)))
             .collect();
         let undecided = Verdict::Undecided;
         let unhealthy = Verdict::BecameUnhealthy;
         assert_eq!(verdicts, [undecided, unhealthy, unhealthy, Verdict::LivenessFailed]);
+    }
+
+    #[test]
+    fn a_container_that_has_never_passed_fails_only_at_the_start_deadline() {
+        let started = HealthChecker::new(check(), MonotonicTime(0));
+        let resumed = HealthChecker::resumed(check(), false, Millis(50), MonotonicTime(50));
+        for mut checker in [started, resumed] {
+            for millis in (100..START_DEADLINE.0).step_by(100) {
+                let verdict = checker.record_result(false, MonotonicTime(millis));
+                assert_ne!(verdict, Verdict::LivenessFailed);
+            }
+            let verdict = checker.record_result(false, MonotonicTime(START_DEADLINE.0));
+            assert_eq!(verdict, Verdict::LivenessFailed);
+        }
     }
 
     #[test]

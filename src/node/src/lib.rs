@@ -26,6 +26,7 @@ mod groups;
 pub mod health;
 mod host;
 mod membership;
+mod nature;
 mod notices;
 mod notifications;
 mod placement;

@@ -48,6 +48,8 @@ pub struct PlacementExplanation {
     pub colocated_with: Vec<ServiceName>,
     /// Why it waits for its data, and the ways out.
     pub waits_for_data: Option<String>,
+    /// What may be done to its containers without being asked, as sentences.
+    pub nature: Vec<String>,
 }
 
 /// The plan of a deployment.

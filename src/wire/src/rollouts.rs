@@ -47,6 +47,9 @@ pub struct Explanation {
     /// Why it is waiting for its data, and how to resolve that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for_data: Option<String>,
+    /// What Fizz may do to its containers without being asked, as sentences. Each names the key that changes it.
+    #[serde(default)]
+    pub nature: Vec<String>,
     /// Its schedule, if it is a cron service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cron: Option<Cron>,

@@ -207,6 +207,7 @@ pub(crate) fn explanation(
         nodes,
         with: explanation.colocated_with.iter().map(ToString::to_string).collect(),
         waits_for_data: explanation.waits_for_data,
+        nature: explanation.nature,
         cron: render::cron(view, key, now),
     }
 }

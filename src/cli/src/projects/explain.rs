@@ -125,6 +125,9 @@ fn explanation_text(explanation: &Explanation, now: WallTime) -> String {
     if !colocated.is_empty() {
         sections.push(format!("It always runs on the same node as {}.", colocated.join(", ")));
     }
+    if !explanation.nature.is_empty() {
+        sections.push(explanation.nature.join("\n"));
+    }
     sections.join("\n\n")
 }
 

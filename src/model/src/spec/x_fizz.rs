@@ -45,7 +45,7 @@ pub struct ServiceFizzSettings {
     /// `auto_update`: it follows the newer images of its registry.
     pub auto_update: Option<AutoUpdateSpec>,
     /// `health.failed_after`: the number of consecutive failures of the health check after which the container is
-    /// replaced. The default is twice the retries of the health check.
+    /// replaced. Without it, only a stateless server is replaced, after twice the retries of the health check.
     pub failed_after: Option<u32>,
     /// `primary`: the check that finds the replica that gets the service's connections.
     pub primary: Option<PrimaryCheck>,

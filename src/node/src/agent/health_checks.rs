@@ -13,6 +13,7 @@ use super::{ContainerAgent, local_container::REPLACEMENT_BACKOFF_MIN};
 use crate::{
     HealthCheckResult, Now,
     health::{HealthCheck, HealthChecker, Verdict},
+    nature::Nature,
     store::Store,
 };
 
@@ -149,14 +150,11 @@ impl ContainerAgent {
         local_container.record_check(passed, output.clone(), now);
         let failure = format!("health check failed: {}", output.trim());
         let reason = ContainerReason::Other(&failure);
-        // A container of `fizz run` is never replaced, and only becomes unhealthy.
-        let is_one_off =
-            store.state.container(id).is_some_and(|container| container.one_off.is_some());
         if verdict != Verdict::Undecided {
             store.update_container_record(id, now, |record| record.has_health_check = true);
         }
         match verdict {
-            Verdict::LivenessFailed if is_one_off => {
+            Verdict::LivenessFailed if !is_replaced_when_unhealthy(store, id) => {
                 store.transition(id, ContainerEvent::BecameUnhealthy, Some(reason), now);
             }
             Verdict::Undecided => {}
@@ -195,6 +193,13 @@ impl ContainerAgent {
         }
         self.crash_loops.container_crashed(store, id, now);
     }
+}
+
+/// Whether a container that stays unhealthy is replaced. One of `fizz run` never is.
+fn is_replaced_when_unhealthy(store: &Store, id: ContainerId) -> bool {
+    let Some(record) = store.state.container(id) else { return false };
+    let nature = Nature::of_template(store, &record.service, record.template_hash);
+    record.one_off.is_none() && nature.is_some_and(Nature::is_replaced_when_unhealthy)
 }
 
 /// Whether a container is on its first run in place of a healthy one of the same template, whose node has died.

@@ -23,6 +23,11 @@ pub(crate) struct Access {
 }
 
 impl Access {
+    /// Whether the service writes to it, and it is not scratch data.
+    pub(crate) fn changes_data(&self) -> bool {
+        self.is_written && !self.is_disposable
+    }
+
     /// The data as text for users: `volume shop_data`.
     pub(crate) fn describe(&self) -> String {
         describe_data(&self.name, &self.kind)
@@ -95,7 +100,7 @@ pub(crate) fn written_by_both<'a>(
     own: &'a [Access],
     others: &'a [Access],
 ) -> impl Iterator<Item = &'a Access> {
-    let matters = |access: &&Access| access.is_written && !access.is_disposable;
+    let matters = |access: &&Access| access.changes_data();
     own.iter()
         .filter(matters)
         .filter(move |own| others.iter().filter(matters).any(|other| other.name == own.name))

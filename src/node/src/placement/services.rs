@@ -24,7 +24,7 @@ use super::{
 use crate::{
     Now, PlacementExplanation, Placements, Refusal, Response,
     data::replica_volumes::volumes_of_replica, host::container_runtime::availability_of,
-    projects::parsed_project::ParsedProject, store::Store,
+    nature::Nature, projects::parsed_project::ParsedProject, store::Store,
 };
 
 /// The reason that `explain` gives for the node of a completed job's replica.
@@ -330,6 +330,7 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
             (explanation.node, rejections.collect())
         })
         .collect();
+    response.nature = Nature::of(store, key).map(Nature::describe).unwrap_or_default();
     response.colocated_with =
         group.iter().filter(|service| **service != key.service).cloned().collect();
     Ok(Response::Explained(Box::new(response)))

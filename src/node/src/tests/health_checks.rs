@@ -113,6 +113,51 @@ fn a_killed_child_process_matters_only_if_the_container_fails() {
     }
 }
 
+/// The number of containers that a service has had, after its check has passed and then failed for an hour.
+fn containers_after_failing_checks(settings: &Value) -> usize {
+    let mut harness = Harness::new();
+    let mut services = web(1);
+    services["web"]["healthcheck"]["interval"] = json!("60s");
+    for (key, value) in settings.as_object().unwrap() {
+        services["web"][key] = value.clone();
+    }
+    harness.up(services);
+    harness.advance(70_000);
+    let created = harness.created_count();
+    harness.set_healthy("web", false);
+    harness.advance(3_600_000);
+    harness.created_count() - created + 1
+}
+
+#[test]
+fn only_a_stateless_server_is_replaced_for_failing_its_check() {
+    let anonymous = json!([{"type": "volume", "target": "/data"}]);
+    let path = json!([{"type": "bind", "source": "/srv/data", "target": "/data"}]);
+    let read_only =
+        json!([{"type": "bind", "source": "/srv/data", "target": "/data", "read_only": true}]);
+    let limit = json!({"health": {"failed_after": 3}});
+    let kept = [
+        json!({}),
+        json!({"expose": ["80"], "volumes": anonymous}),
+        json!({"expose": ["80"], "volumes": path, "restart": "always"}),
+        json!({"expose": ["80"], "x-fizz": {"job": {}}}),
+    ];
+    let replaced = [
+        json!({"expose": ["80"]}),
+        json!({"scale": 2}),
+        json!({"expose": ["80"], "volumes": read_only}),
+        json!({"expose": ["80"], "volumes": anonymous, "x-fizz": {"disposable": true}}),
+        json!({"volumes": path, "x-fizz": limit}),
+    ];
+
+    for settings in kept {
+        assert_eq!(containers_after_failing_checks(&settings), 1, "{settings}");
+    }
+    for settings in replaced {
+        assert!(containers_after_failing_checks(&settings) > 1, "{settings}");
+    }
+}
+
 #[test]
 fn a_one_off_container_is_never_replaced() {
     let mut harness = Harness::new();
