@@ -27,7 +27,9 @@ mod tracker;
 pub use assessment::{Assessment, Deadlines, Report};
 pub use blackout::BlackoutWatch;
 pub use condition::{Condition, LocalFacts};
-pub use conditions::{assess, conditions, id_with_kind, missing_port, notices, sort_by_urgency};
+pub use conditions::{
+    assess, conditions, doubts, id_with_kind, missing_port, notices, sort_by_urgency,
+};
 pub use destination::{Destination, Rejection};
 pub use email::{Email, MailRoute, MailSecurity};
 pub use evidence::{

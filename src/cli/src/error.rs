@@ -2,6 +2,9 @@
 
 pub(super) use fizz_client::Error as CliError;
 
+/// The exit status of a command that has done only a part of its work, such as on the nodes that it has reached.
+pub(super) const EXIT_INCOMPLETE: u8 = 3;
+
 /// The exit status of a command that the user interrupted: 128 plus the number of SIGINT.
 pub(super) const EXIT_INTERRUPTED: u8 = 130;
 

@@ -20,6 +20,7 @@ mod invocation;
 #[cfg(target_os = "linux")]
 mod lab;
 mod manual;
+mod missed_nodes;
 mod monitoring;
 mod networking;
 mod option_names;
@@ -42,6 +43,7 @@ pub use definition::command;
 use error::CliError;
 use futures_util::future::LocalBoxFuture;
 use invocation::Invocation;
+use missed_nodes::{MissedNodes, acts_on_existing_containers};
 use output::Output;
 use rehearsal::Rehearsal;
 
@@ -153,7 +155,9 @@ fn run_command(
     examination: LocalExamination<'_>,
 ) -> Result<(), CliError> {
     let Cli { globals, command, is_dry_run, plan_format, .. } = cli;
-    let mut client = globals.client(Some(output.notifier()));
+    let must_reach_all = !is_dry_run && acts_on_existing_containers(&command);
+    let missed_nodes = MissedNodes::default();
+    let mut client = globals.client(Some(missed_nodes.notifier(output)));
     if is_dry_run {
         client = client.read_only();
     }
@@ -184,6 +188,9 @@ fn run_command(
     runtime.shutdown_background();
     if let Some(plan) = invocation.rehearsal.and_then(|it| it.take_plan(result.is_err())) {
         action_plan::print(output, &plan, plan_format)?;
+    }
+    if must_reach_all {
+        return result.and(missed_nodes.into_result());
     }
     result
 }

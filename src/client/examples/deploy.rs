@@ -28,7 +28,9 @@ async fn main() -> ExitCode {
 async fn run() -> Result<ExitCode, Error> {
     let host = std::env::args().nth(1).ok_or_else(|| Error::Usage("usage: deploy HOST".into()))?;
     let notifier = Notifier::new(|notice| match notice {
-        Notice::Warning(text) | Notice::Waiting(text) => eprintln!("{text}"),
+        Notice::Warning(text) | Notice::Unreached(text) | Notice::Waiting(text) => {
+            eprintln!("{text}")
+        }
     });
     let client = Client::new(&DaemonChoice::Host(host), Some(notifier))?;
     let project = Project::load(&ProjectOptions::default(), &[], BTreeMap::new())?;

@@ -7,6 +7,8 @@ use std::{fmt, sync::Arc};
 pub enum Notice<'a> {
     /// Something went wrong, but the operation continues.
     Warning(&'a str),
+    /// The operation has not reached a container, as its node is dead. If the node is only disconnected, the container still runs.
+    Unreached(&'a str),
     /// The operation is waiting for something.
     Waiting(&'a str),
 }

@@ -85,6 +85,7 @@ pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, 
 pub use fizz_cluster::state::OrderError;
 pub use fizz_model::Now;
 pub use fizz_model::{copied_data_name, copies_name};
+pub use fizz_reconcile::UNHEALTHY_TIME_MAX;
 pub use groups::status::{GroupStatus, GroupWait, SharedFate};
 pub use host::{advertised_inventory::NodeInventory, container_runtime::RuntimeStatus};
 pub use notifications::NOTIFICATIONS;

@@ -33,7 +33,7 @@ pub use order::{
 };
 pub use restarts::plan_restarts;
 pub use rollout::{RolloutOutcome, begin_rollout, roll_back};
-pub use service::{Plan, is_free_to_start, plan, queued_replicas};
+pub use service::{Plan, UNHEALTHY_TIME_MAX, is_free_to_start, plan, queued_replicas};
 pub use singleton_gate::SingletonGate;
 
 use std::{collections::BTreeMap, sync::Arc};

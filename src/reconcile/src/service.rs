@@ -22,6 +22,9 @@ use super::{
 /// The first attempts may fail for a temporary reason, such as a port that is still in use.
 const ATTEMPTS_BEFORE_STUCK: u32 = 2;
 
+/// How long a container is unhealthy before its service is reported as stuck. A database fails its check during its first import.
+pub const UNHEALTHY_TIME_MAX: Millis = Millis::from_secs(120);
+
 /// The result of a reconcile pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
@@ -73,7 +76,8 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
             .singleton_gate
             .as_ref()
             .and_then(|gate| gate.wake_for(project.me, &view.containers));
-        plan.wake = plan.wake.into_iter().chain(progress.wake).chain(gate_wake).min();
+        let wakes = [plan.wake, progress.wake, gate_wake, time_until_unhealthy_limit(view)];
+        plan.wake = wakes.into_iter().flatten().min();
         if let Some(outcome) = rollout::outcome(view, &containers_by_replica) {
             plan.rollout_outcomes.push((name.clone(), outcome));
         }
@@ -459,10 +463,11 @@ fn has_failed_for_good(view: &ServiceView<'_>, container: &ContainerView<'_>) ->
             container.has_handled_start_and_restart_requests(view.record)
                 && (!is_retried || container.record.consecutive_restarts >= ATTEMPTS_BEFORE_STUCK)
         }
-        // So is one that is unhealthy again after it was replaced, as otherwise a command would wait for it for ever.
+        // So is one that stays unhealthy, or is again after it was replaced, as otherwise a command would wait for it for ever.
         DesiredState::Run if container.record.state == ContainerState::Unhealthy => {
             container.has_handled_start_and_restart_requests(view.record)
-                && container.record.consecutive_restarts >= ATTEMPTS_BEFORE_STUCK
+                && (container.record.consecutive_restarts >= ATTEMPTS_BEFORE_STUCK
+                    || container.time_in_state >= UNHEALTHY_TIME_MAX)
         }
         DesiredState::Run => {
             container_view::has_ended_for_good(container, view.record, restart)
@@ -478,6 +483,15 @@ fn has_failed_for_good(view: &ServiceView<'_>, container: &ContainerView<'_>) ->
         }
         DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => false,
     }
+}
+
+/// The time until the next of a service's containers has been unhealthy for [`UNHEALTHY_TIME_MAX`].
+fn time_until_unhealthy_limit(view: &ServiceView<'_>) -> Option<Millis> {
+    let unhealthy = view.containers.iter().filter(|container| {
+        container.record.state == ContainerState::Unhealthy
+            && container.time_in_state < UNHEALTHY_TIME_MAX
+    });
+    unhealthy.map(|container| UNHEALTHY_TIME_MAX - container.time_in_state).min()
 }
 
 /// Why a replica will not get a node without help.

@@ -147,7 +147,7 @@ pub use secrets::{
     SecretRotated, SecretsLock,
 };
 pub use services::{
-    Cron, FailedChange, RolloutStage, Service, ServiceAction, ServiceIntent, ServiceMode,
+    Cron, Doubt, FailedChange, RolloutStage, Service, ServiceAction, ServiceIntent, ServiceMode,
     ServiceNode, ServiceVerb,
 };
 pub use single_sign_on::{

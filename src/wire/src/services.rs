@@ -105,6 +105,9 @@ pub struct Service {
     pub ready: bool,
     /// Why it can't converge without manual intervention, if that is the case.
     pub stuck: Option<String>,
+    /// What speaks against it, even if it has converged. Only the route for a single deployment reports this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<Doubt>,
     /// Its schedule, if it is a cron service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cron: Option<Cron>,
@@ -134,6 +137,16 @@ pub struct Service {
     /// Its canonical definition. For a `read` token, the values of variables and headers are `(hidden)`.
     #[schema(value_type = Object)]
     pub definition: Value,
+}
+
+/// Why a service is not ok now: a replica crashes, is unhealthy or is paused, or a job has not ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Doubt {
+    /// The reason, for people.
+    pub cause: String,
+    /// How long it is worth waiting for that to end, in milliseconds. Absent if there is no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_ms: Option<u64>,
 }
 
 /// The number of a service's containers on a node.

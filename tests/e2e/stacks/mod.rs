@@ -17,6 +17,7 @@ mod secrets;
 mod service_actions;
 mod shared_network;
 mod terminals;
+mod waits;
 
 use std::{
     collections::BTreeMap,

@@ -22,6 +22,7 @@ use crate::{Assessment, Condition, Evidence, LocalFacts, SubjectPrefix};
 pub use federation::missing_port;
 pub use notices::notices;
 use services::ClusterIndex;
+pub use services::doubts;
 
 /// How long a channel must fail before that fires. The failure of a node that was offline ends with any node's next message.
 const CHANNEL_PENDING_TIME: Millis = Millis::from_secs(120);

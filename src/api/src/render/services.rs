@@ -96,6 +96,7 @@ pub(crate) fn service(
         healthy: to_u32(containers.iter().filter(|container| container.is_serving()).count()),
         ready: is_ready,
         stuck: view.stuck.get(key).map(ToString::to_string),
+        doubt: None,
         cron,
         revision: record.template.hash.to_string(),
         previous: record.previous.as_ref().map(|template| template.hash.to_string()),

@@ -36,7 +36,14 @@ pub(super) async fn get_one(
     let Some(record) = view.state.deployments().get(&name) else {
         return Err(ApiError::NotFound { kind: "deployment", name: project });
     };
-    Ok(Json(render::deployment(&view, &name, record, (app.backend.clock)().wall)))
+
+    let now = (app.backend.clock)().wall;
+    let mut deployment = render::deployment(&view, &name, record, now);
+    let mut doubts = fizz_alerts::doubts(&view, &name, now);
+    for service in &mut deployment.services {
+        service.doubt = doubts.remove(&service.name);
+    }
+    Ok(Json(deployment))
 }
 
 pub(super) async fn deploy(

@@ -16,7 +16,7 @@ use crate::{
     containers::{self, operation},
     data::standby_waits::{DrainMoves, wait_for_last_copies},
     deployment::data_plan,
-    error::CliError,
+    error::{CliError, EXIT_INCOMPLETE},
     invocation::Invocation,
     networking::{address::wait_for_handovers, dns_provider::wait_for_records},
     output::{
@@ -29,9 +29,6 @@ use crate::{
     },
     signals::ShutdownSignals,
 };
-
-/// The exit status of a drain that leaves containers or floating addresses that cannot move to another node.
-const EXIT_UNMOVABLE: u8 = 3;
 
 /// The interval of checks which containers remain on the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -151,7 +148,7 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
             if !drain.unmovable.is_empty() {
                 output.note(&drain.unmovable_text());
             }
-            Err(CliError::Exit(EXIT_UNMOVABLE))
+            Err(CliError::Exit(EXIT_INCOMPLETE))
         }
         Ok(Err(error)) => {
             if matches!(error, CliError::Interrupted | CliError::Exit(_)) {

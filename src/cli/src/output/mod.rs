@@ -192,10 +192,15 @@ impl Output {
 
     /// Prints the notices of a client.
     pub(super) fn notifier(self) -> Notifier {
-        Notifier::new(move |notice| match notice {
-            Notice::Warning(text) => self.warn(text),
+        Notifier::new(move |notice| self.notice(notice))
+    }
+
+    /// Prints a notice of a client.
+    pub(super) fn notice(&self, notice: Notice<'_>) {
+        match notice {
+            Notice::Warning(text) | Notice::Unreached(text) => self.warn(text),
             Notice::Waiting(text) => self.note(text),
-        })
+        }
     }
 
     /// Prints an error, if it has a message.

@@ -8,7 +8,9 @@ use std::{
 use clap::Args;
 use fizz_client::wait::{
     lost_containers,
-    readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
+    readiness::{
+        ConditionStatus, ServiceFilter, Snapshot, ready, ready_and_stable, started, stopped,
+    },
 };
 use fizz_wire::{
     Container, ContainerState, DataChange, Service, ServiceAction, ServiceIntent, ServiceVerb,
@@ -168,7 +170,12 @@ async fn force_and_wait(
         watch.wait_until(event, timeout, |snapshot| condition(snapshot, &filter)).await?;
     if action.action == ServiceVerb::Kill {
         for warning in lost_containers::missed_signals(&snapshot, &filter) {
-            invocation.output.warn(&warning);
+            invocation.client.report_unreached(&warning);
+        }
+    }
+    if let (ServiceVerb::Stop, Some(index)) = (&action.action, action.index) {
+        for warning in lost_containers::postponed_stops(&snapshot, &filter, index) {
+            invocation.client.report_unreached(&warning);
         }
     }
     if matches!(action.action, ServiceVerb::Start | ServiceVerb::Scale) {
@@ -204,7 +211,7 @@ pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<()
         return request_and_wait(invocation, &selected, &action, None, started).await;
     }
     let timeout = args.wait_timeout.map(Duration::from_secs);
-    request_and_wait(invocation, &selected, &action, timeout, ready).await
+    request_and_wait(invocation, &selected, &action, timeout, ready_and_stable).await
 }
 
 /// `fizz stop`.

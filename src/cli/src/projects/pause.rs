@@ -30,7 +30,9 @@ pub(crate) async fn set_paused(
     let (verb, status) = if is_paused { ("pause", "Paused") } else { ("unpause", "Unpaused") };
     let mut replicas = selected.replicas(invocation).await?;
     for lost in replicas.iter().filter(|it| it.state.is_up() && containers::is_lost(it)) {
-        invocation.output.warn(&format!("can't {verb} {}, as its node is dead", lost.name));
+        invocation
+            .client
+            .report_unreached(&format!("can't {verb} {}, as its node is dead", lost.name));
     }
     replicas.retain(containers::is_running);
     let display = ProgressDisplay::new(invocation.output);

@@ -7,8 +7,8 @@ use fizz_client::wait::{
     rollouts::{RolloutWait, replicas_text},
 };
 use fizz_wire::{
-    Container, Deployed, Plan, Revision, Rollback, RolloutAction, RolloutStage, RolloutVerb,
-    Service, ServiceIntent,
+    Container, Deployed, Plan, PlannedAction, Revision, Rollback, RolloutAction, RolloutStage,
+    RolloutVerb, Service, ServiceIntent,
 };
 
 use super::{
@@ -308,7 +308,9 @@ pub(crate) async fn wait_for_plan(
 ) -> Result<(), CliError> {
     rollout_wait.expect_changes(plan);
     rollout_wait.until_complete = true;
-    let filter: ServiceFilter = plan.services.iter().map(|plan| plan.service.clone()).collect();
+    // A service that the plan keeps may have an older problem. Without any change, the empty filter selects all services.
+    let changed = plan.services.iter().filter(|plan| plan.action != PlannedAction::Keep);
+    let filter: ServiceFilter = changed.map(|plan| plan.service.clone()).collect();
     watch.filter.clone_from(&filter);
     watch.set_continues_after_interrupt();
     watch

@@ -87,6 +87,13 @@ impl Client {
         Self { is_read_only: true, ..self }
     }
 
+    /// Tells the notifier, if there is one, that an operation has not reached a container.
+    pub fn report_unreached(&self, text: &str) {
+        if let Some(notifier) = &self.notifier {
+            notifier.notify(Notice::Unreached(text));
+        }
+    }
+
     /// Passes a warning to the notifier, if there is one.
     pub(crate) fn warn(&self, text: &str) {
         if let Some(notifier) = &self.notifier {

@@ -7,15 +7,24 @@ use fizz_wire::{Container, ServiceIntent};
 use super::readiness::{ServiceFilter, Snapshot};
 use crate::containers;
 
+const STOPPED_LATER: &str = "will be stopped when the node is back online";
+
 /// The containers of the selected services that are stopped or removed only when their node returns.
 #[must_use]
 pub(super) fn postponed_changes(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
     warnings(snapshot, filter, |container, intent| match intent {
         None | Some(ServiceIntent::Remove) => Some("will be removed when the node is back online"),
-        Some(ServiceIntent::Stop) => {
-            container.state.is_up().then_some("will be stopped when the node is back online")
-        }
+        Some(ServiceIntent::Stop) => container.state.is_up().then_some(STOPPED_LATER),
         Some(ServiceIntent::Run | ServiceIntent::Other(_)) => None,
+    })
+}
+
+/// The same for the replicas with one number, which a user has stopped while their services keep running.
+#[must_use]
+pub fn postponed_stops(snapshot: &Snapshot, filter: &ServiceFilter, slot: u32) -> Vec<String> {
+    warnings(snapshot, filter, |container, intent| {
+        let may_run = container.state.is_up() && intent == Some(&ServiceIntent::Run);
+        (may_run && container.slot == slot).then_some(STOPPED_LATER)
     })
 }
 

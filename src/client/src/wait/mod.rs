@@ -3,6 +3,7 @@
 //! [`wait`] is what a program needs. The commands that wait for something else give a [`Watcher`] one of the conditions
 //! in [`readiness`].
 
+mod doubts;
 mod failure;
 pub mod lost_containers;
 pub mod pending_reasons;

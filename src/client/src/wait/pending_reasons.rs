@@ -41,6 +41,10 @@ pub(super) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
         }
         reasons.extend(service_reasons);
     }
+    let doubted = snapshot.services(filter).filter(|service| service.ready);
+    reasons.extend(doubted.filter_map(|service| {
+        Some(format!("service {} ({})", service.name, service.doubt.as_ref()?.cause))
+    }));
     if reasons.is_empty() && snapshot.deployed && snapshot.services.is_empty() {
         return "its networks and volumes to be removed".into();
     }

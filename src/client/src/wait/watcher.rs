@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::{
+    doubts::DoubtTimer,
     failure::FailureReason,
     lost_containers, pending_reasons,
     readiness::{ConditionStatus, ServiceFilter, Snapshot},
@@ -86,6 +87,7 @@ pub struct Watcher<'a> {
     ended_before: BTreeMap<String, u64>,
     /// Since when a service is failing that the nodes may still roll back.
     failing_since: Option<Instant>,
+    doubt_timer: DoubtTimer,
     /// The time and the text of the last report of what is waited for.
     last_notice: (Instant, String),
     /// The ids of the problems of monitors that have been reported.
@@ -104,6 +106,7 @@ impl<'a> Watcher<'a> {
                 .map(|container| (container.id.clone(), container.since_ms))
                 .collect(),
             failing_since: None,
+            doubt_timer: DoubtTimer::default(),
             last_notice: (Instant::now(), String::new()),
             reported_problems: vec![],
         }
@@ -121,6 +124,8 @@ impl<'a> Watcher<'a> {
             self.last_notice.0 = Instant::now();
             loop {
                 let mut snapshot = self.read_snapshot().await?;
+                snapshot.are_doubts_overdue =
+                    self.doubt_timer.is_overdue(&snapshot, goal.filter, Instant::now());
                 on_progress(WaitProgress::Services(&snapshot.services));
                 let status = (goal.condition)(&snapshot);
                 match self.delay_failure(&snapshot, status) {
@@ -130,7 +135,7 @@ impl<'a> Watcher<'a> {
                     ConditionStatus::Done => {
                         on_progress(WaitProgress::Ended(&snapshot.containers));
                         for warning in lost_containers::postponed_changes(&snapshot, goal.filter) {
-                            self.client.warn(&warning);
+                            self.client.report_unreached(&warning);
                         }
                         return Ok(WatchEnd::Done(snapshot));
                     }

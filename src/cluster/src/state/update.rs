@@ -55,7 +55,6 @@ impl StateUpdate {
 /// The outcome of applying a peer's write.
 #[must_use = "a new write must be made durable"]
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "most writes are new")]
 pub enum ApplyOutcome {
     /// The write was new and is applied.
     Applied(StateUpdate),

@@ -241,7 +241,8 @@ async fn deploy(
     let changes_only_variables = job.has_running_files && !is_unchanged;
     let kept = select_images(job, &inputs, changes_only_variables, &mut project);
     let for_notices = Arc::clone(output);
-    let notifier = Notifier::new(move |(Notice::Warning(text) | Notice::Waiting(text))| {
+    let notifier = Notifier::new(move |notice| {
+        let (Notice::Warning(text) | Notice::Unreached(text) | Notice::Waiting(text)) = notice;
         for_notices.line(text)
     });
     let client =

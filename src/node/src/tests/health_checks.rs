@@ -114,7 +114,7 @@ fn a_killed_child_process_matters_only_if_the_container_fails() {
 }
 
 /// The number of containers that a service has had, after its check has passed and then failed for an hour.
-fn containers_after_failing_checks(settings: &Value) -> usize {
+fn containers_after_failing_checks(settings: &Value) -> u32 {
     let mut harness = Harness::new();
     let mut services = web(1);
     services["web"]["healthcheck"]["interval"] = json!("60s");

@@ -98,7 +98,7 @@ fn a_container_that_stays_unhealthy_is_replaced() {
     let mut harness = Harness::new();
     let check = json!({"test": ["CMD", "ok"], "interval": "1s", "retries": 2});
     harness.set_healthy("web", true);
-    harness.up(json!({"web": {"image": "web", "healthcheck": check}}));
+    harness.up(json!({"web": {"image": "web", "healthcheck": check, "expose": ["80"]}}));
     harness.advance(1_000);
     assert_eq!(harness.state("shop-web-1"), S::Healthy);
     let before = harness.runtime_ids();
@@ -121,7 +121,8 @@ fn a_service_whose_replacements_are_unhealthy_too_is_stuck_until_one_is_healthy(
     let mut harness = Harness::new();
     let check = json!({"test": ["CMD", "ok"], "interval": "10s", "retries": 3});
     harness.set_healthy("web", false);
-    harness.up(json!({"web": {"image": "web", "healthcheck": check}}));
+    let limit = json!({"health": {"failed_after": 6}});
+    harness.up(json!({"web": {"image": "web", "healthcheck": check, "x-fizz": limit}}));
     while harness.view().stuck.is_empty() {
         assert!(harness.created_count() <= 3, "it is replaced for ever, and never stuck");
         harness.advance(1_000);
@@ -133,11 +134,31 @@ fn a_service_whose_replacements_are_unhealthy_too_is_stuck_until_one_is_healthy(
 }
 
 #[test]
+fn a_service_whose_container_keeps_running_unhealthy_is_stuck_until_it_is_healthy() {
+    let mut harness = Harness::new();
+    let check = json!({"test": ["CMD", "ok"], "interval": "10s", "retries": 1});
+    harness.set_healthy("web", false);
+    harness.up(json!({"web": {"image": "web", "healthcheck": check}}));
+    harness.advance(125_000);
+    assert!(harness.view().stuck.is_empty());
+    harness.advance(10_000);
+    assert_eq!(harness.view().stuck.len(), 1);
+
+    harness.set_healthy("web", true);
+    harness.advance(10_000);
+    assert!(harness.is_ready("web"));
+    assert_eq!((harness.created_count(), harness.start_count("shop-web-1")), (1, 1));
+}
+
+#[test]
 fn with_restart_no_an_unhealthy_container_is_not_replaced() {
     let mut harness = Harness::new();
     let check = json!({"test": ["CMD", "ok"], "interval": "1s", "retries": 1});
     harness.set_healthy("web", false);
-    harness.up(json!({"web": {"image": "web", "restart": "no", "healthcheck": check}}));
+    let limit = json!({"health": {"failed_after": 2}});
+    harness.up(
+        json!({"web": {"image": "web", "restart": "no", "healthcheck": check, "x-fizz": limit}}),
+    );
     harness.advance(30_000);
     assert_eq!(harness.state("shop-web-1"), S::Failed);
     assert_eq!(harness.created_count(), 1);

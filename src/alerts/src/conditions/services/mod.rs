@@ -1,6 +1,7 @@
 //! The states of services. A service is ok if it has converged, and nothing speaks against any of its replicas.
 
 mod changes;
+mod doubts;
 mod images;
 mod jobs;
 mod monitors;
@@ -10,7 +11,10 @@ mod redundancy;
 mod replicas;
 mod versions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use fizz_cluster::{
     state::{ContainerRecord, DesiredState, RolloutFailure, ServiceRecord, Stage},
@@ -28,6 +32,7 @@ use crate::{
     assessment::{Assessment, Verdict},
     servers,
 };
+pub use doubts::doubts;
 
 /// How long a rollout that was rolled back stays a problem.
 const ROLLBACK_REPORTED: Millis = Millis::from_secs(24 * 3_600);
@@ -44,8 +49,16 @@ pub(super) struct ClusterIndex<'a> {
 
 impl<'a> ClusterIndex<'a> {
     pub(super) fn new(view: &'a NodeView) -> Self {
+        Self::with_containers(view, view.state.containers())
+    }
+
+    /// An index that knows only these containers.
+    fn with_containers(
+        view: &'a NodeView,
+        known: impl Iterator<Item = &'a Arc<ContainerRecord>>,
+    ) -> Self {
         let mut containers: BTreeMap<&ServiceKey, Vec<&ContainerRecord>> = BTreeMap::new();
-        for container in view.state.containers().filter(|container| container.one_off.is_none()) {
+        for container in known.filter(|container| container.one_off.is_none()) {
             containers.entry(&container.service).or_default().push(container);
         }
         let moves = view.state.volumes().filter(|(_, volume)| !volume.has_stable_owner());
@@ -96,14 +109,7 @@ pub(super) fn assess(
         own_servers.entry(&server.container.service).or_default().push(server.container);
     }
     for (key, record) in view.state.services().iter() {
-        let spec =
-            view.projects.get(&key.project).and_then(|project| project.services.get(&key.service));
-        let own = cluster.containers.get(key).into_iter().flatten().copied();
-        let (lost, live) = own.partition(|container| view.is_dead(container.node));
-        let spec = spec.map(AsRef::as_ref);
-        let missing_replica = view.missing_replicas.get(key).map(AsRef::as_ref);
-        let service =
-            Service { view, cluster, key, record, spec, live, lost, missing_replica, now };
+        let service = Service::new(view, cluster, key, record, now);
         let mut verdict = service.assess_primary(service.verdict(), assessment);
         if service.should_run() {
             assessment.problems(service.failed_rollout());
@@ -135,7 +141,23 @@ pub(super) fn assess(
     }
 }
 
-impl Service<'_> {
+impl<'a> Service<'a> {
+    fn new(
+        view: &'a NodeView,
+        cluster: &'a ClusterIndex<'a>,
+        key: &'a ServiceKey,
+        record: &'a ServiceRecord,
+        now: WallTime,
+    ) -> Self {
+        let spec =
+            view.projects.get(&key.project).and_then(|project| project.services.get(&key.service));
+        let own = cluster.containers.get(key).into_iter().flatten().copied();
+        let (lost, live) = own.partition(|container| view.is_dead(container.node));
+        let spec = spec.map(AsRef::as_ref);
+        let missing_replica = view.missing_replicas.get(key).map(AsRef::as_ref);
+        Self { view, cluster, key, record, spec, live, lost, missing_replica, now }
+    }
+
     fn verdict(&self) -> Verdict {
         if !self.should_run() {
             return self.stopped_or_stopping();

@@ -18,9 +18,9 @@ use crate::{
     time::now,
 };
 
-/// How long a process without a health check must run to count as ready. A broken one usually ends earlier. This is
-/// like `minReadySeconds` in Kubernetes.
-pub const MIN_READY_MS: u64 = 1000;
+/// How long a process without a health check must run to count as ready: a second, and the time in which its node notices an
+/// exit. A broken one usually ends earlier. This is like `minReadySeconds` in Kubernetes.
+pub const MIN_READY_MS: u64 = 1200;
 
 /// The same for an adoption, which removes the containers that a rollback needs. A busy node can take seconds to notice
 /// that a process has ended.
@@ -49,6 +49,8 @@ pub struct Snapshot {
     pub ended_before: BTreeSet<String>,
     /// Why services lack containers, by their names. It is only read when it is to be reported.
     pub missing_reasons: BTreeMap<String, String>,
+    /// Whether the daemon's doubts about the awaited services have lasted too long to wait any further.
+    pub are_doubts_overdue: bool,
 }
 
 /// Whether a condition is met.
@@ -155,7 +157,10 @@ impl Snapshot {
     }
 
     /// The containers of a service, without those of `fizz run`.
-    fn containers_of<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Container> {
+    pub(super) fn containers_of<'a>(
+        &'a self,
+        service: &'a str,
+    ) -> impl Iterator<Item = &'a Container> {
         self.containers
             .iter()
             .filter(move |container| container.service == service && !container.one_off)
@@ -181,7 +186,8 @@ pub fn ready(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     )
 }
 
-/// All selected services are ready, and their containers without a health check have run for [`MIN_READY_MS`].
+/// All selected services are ready, and their containers without a health check have run for [`MIN_READY_MS`]. The
+/// daemon has no doubt about any of them, so each job has completed.
 #[must_use]
 pub fn ready_and_stable(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
     ready_for(snapshot, filter, MIN_READY_MS)
@@ -215,11 +221,18 @@ fn ready_for(snapshot: &Snapshot, filter: &ServiceFilter, min_ready_ms: u64) -> 
             .any(|container| is_just_started(container, snapshot, min_ready_ms))
     });
     let has_just_failed = snapshot.services(filter).any(|service| lacks_replica(snapshot, service));
-    let status = ready(snapshot, filter);
-    if status == ConditionStatus::Done && (has_just_started || has_just_failed) {
-        ConditionStatus::Waiting
-    } else {
-        status
+    let doubted = snapshot.services(filter).find_map(|it| Some((it, it.doubt.as_ref()?)));
+
+    match (ready(snapshot, filter), doubted) {
+        (failed @ ConditionStatus::Failed { .. }, _) => failed,
+        (_, Some((service, doubt))) if snapshot.are_doubts_overdue => {
+            let reason = FailureReason::Stuck { cause: doubt.cause.clone() };
+            ConditionStatus::Failed { service: service.name.clone(), reason }
+        }
+        (ConditionStatus::Waiting, _) | (_, Some(_)) => ConditionStatus::Waiting,
+        (ConditionStatus::Done, None) => {
+            ConditionStatus::waiting_if(has_just_started || has_just_failed)
+        }
     }
 }
 

@@ -104,11 +104,11 @@ fn a_container_without_a_health_check_is_settled_after_a_moment() {
     };
     let all = ServiceFilter::new();
     assert_eq!(
-        ready_and_stable(&snapshot_at(5900, started_at_5000("running")), &all),
+        ready_and_stable(&snapshot_at(6100, started_at_5000("running")), &all),
         ConditionStatus::Waiting
     );
     assert_eq!(
-        ready_and_stable(&snapshot_at(6000, started_at_5000("running")), &all),
+        ready_and_stable(&snapshot_at(6200, started_at_5000("running")), &all),
         ConditionStatus::Done
     );
     assert_eq!(
@@ -148,6 +148,20 @@ fn a_service_whose_container_has_ended_since_it_was_ready_is_not_stable() {
         let expected = if state == "failed" { &waiting } else { &done };
         assert_eq!(&statuses(job, vec![ended]), expected, "{state}");
     }
+}
+
+#[test]
+fn a_ready_service_is_not_stable_while_the_daemon_doubts_it() {
+    let fields = json!({"ready": true, "doubt": {"cause": "shop-db-1 is paused", "wait_ms": 1}});
+    let mut snapshot = snapshot(vec![service("db", fields)], vec![]);
+    let all = ServiceFilter::new();
+    assert_eq!(ready_and_stable(&snapshot, &all), ConditionStatus::Waiting);
+
+    snapshot.are_doubts_overdue = true;
+    let reason = stuck_with("shop-db-1 is paused");
+    let failed = ConditionStatus::Failed { service: "db".into(), reason };
+    assert_eq!(ready_and_stable(&snapshot, &all), failed);
+    assert_eq!(ready_and_stable(&snapshot, &["web".to_owned()].into()), ConditionStatus::Done);
 }
 
 #[test]
