@@ -8,13 +8,12 @@ use crate::harness::Harness;
 const UPGRADE: &str = "/v1/cluster/upgrade";
 
 #[tokio::test]
-async fn an_upgrade_needs_nodes_that_can_read_its_record() {
-    let harness = Harness::with_version("0.1.0", Limits::default());
-    assert_eq!(harness.get(UPGRADE).await.json()["state"], "none");
+async fn an_upgrade_is_refused_while_a_member_is_older_than_0_7() {
+    let harness = Harness::with_version("0.6.0+form.15", Limits::default());
     let planned = harness.post(UPGRADE, json!({"dry_run": true})).await;
-    let problem = planned.expect_problem(409, "conflict");
-    let reason = "cluster upgrades need all nodes on 0.2: here has 0.1.0";
-    assert_eq!(problem.detail, reason);
+    let detail = planned.expect_problem(409, "conflict").detail;
+    assert!(detail.starts_with("node `here` runs Fizz 0.6.0, and"), "{detail}");
+    assert!(detail.contains("first upgrade the cluster to 0.7"), "{detail}");
     assert_eq!(harness.get(UPGRADE).await.json()["state"], "none");
 }
 

@@ -32,6 +32,9 @@ pub enum DaemonError {
         "can't join the cluster's mesh: {0}; set `network.driver: bridge` if no network needs to span nodes"
     )]
     Mesh(#[from] MeshError),
+    /// The daemon that tests this binary is too old to be upgraded to it.
+    #[error(transparent)]
+    Predecessor(#[from] fizz_model::ReleaseTooOld),
     /// A system call failed.
     #[error("can't start: {0}")]
     System(#[from] std::io::Error),

@@ -124,6 +124,7 @@ fn check(args: &DaemonArgs) -> Result<(), DaemonError> {
 
 fn start(args: &DaemonArgs) -> Result<(), DaemonError> {
     let config = Config::load(args)?;
+    upgrade::check_predecessor()?;
     BinaryStore::at(&config.data_dir).exec_chosen();
     let flush = host::logging::start(&config.logging);
     // A core dump would contain the cluster's keys and secrets. `LimitCORE=0` does not prevent one that is piped to a

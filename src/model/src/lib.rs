@@ -22,6 +22,7 @@ mod local_resource;
 mod proven_time;
 mod time;
 mod observed;
+mod oldest_release;
 mod plural;
 mod principal;
 mod random;
@@ -58,6 +59,7 @@ pub use local_resource::{
 };
 pub use login_code::{InvalidLoginCode, LoginCode};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
+pub use oldest_release::{OldProgram, ReleaseTooOld};
 pub use plural::counted;
 pub use principal::{EmailAddress, Identity, Principal};
 pub use project_rights::ProjectRights;

@@ -104,6 +104,8 @@ text_enum! {
         DiskStalled = "disk_stalled",
         /// A node answers probes, but has lacked changes of another node for a minute.
         NodeBehind = "node_behind",
+        /// A node runs a release that the other nodes no longer work with.
+        NodeTooOld = "node_too_old",
         /// A notice: the container engine has created a container with a warning, as when it ignores a limit.
         EngineWarning = "engine_warning",
     }

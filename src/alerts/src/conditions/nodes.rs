@@ -51,6 +51,9 @@ pub(super) fn assess(
             Verdict::Changing(summary, None)
         } else if is_draining {
             node.draining(moving)
+        } else if let Err(too_old) = record.check_floor() {
+            let problem = node.problem(AddedAlertKind::NodeTooOld, "release", "must be upgraded");
+            problem.because(too_old.cause(), too_old.way_to_upgrade()).into()
         } else {
             Verdict::Ok
         };

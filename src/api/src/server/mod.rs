@@ -30,7 +30,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use fizz_io::early_response::linger;
-use fizz_model::{GrantName, NodeId};
+use fizz_model::{GrantName, NodeId, OldProgram, ReleaseTooOld};
 use hyper::server::conn::http1;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -212,7 +212,7 @@ async fn wrong_method(request: Request) -> ApiError {
     ApiError::WrongMethod { method, path }
 }
 
-/// The middleware that refuses requests of web pages, counts all requests, and logs changes.
+/// The middleware that refuses requests of web pages and old clients, counts all requests, and logs changes.
 async fn observe_request(State(app): State<App>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let method = request.method().clone();
@@ -227,7 +227,11 @@ async fn observe_request(State(app): State<App>, request: Request, next: Next) -
     let response = match request.headers().get(header::ORIGIN) {
         Some(origin) => ApiError::Origin(String::from_utf8_lossy(origin.as_bytes()).into_owned())
             .into_response(),
-        None => next.run(request).await,
+        None => match check_client_release(&request) {
+            Ok(()) => next.run(request).await,
+            Err(error) => ApiError::Hinted { detail: error.cause(), hint: error.way_to_upgrade() }
+                .into_response(),
+        },
     };
     let status = response.status().as_u16();
     // Clients can send arbitrary methods, but a metric's label must have a limited number of values.
@@ -247,6 +251,17 @@ async fn observe_request(State(app): State<App>, request: Request, next: Next) -
         info!(%method, path, status, uid, gid, pid, node, client, token, "asked");
     }
     response
+}
+
+/// Fails for the command line of a release that is too old. It may still ask for the daemon's version.
+fn check_client_release(request: &Request) -> Result<(), ReleaseTooOld> {
+    let agent = request.headers().get(header::USER_AGENT).and_then(|it| it.to_str().ok());
+    match agent.and_then(|agent| agent.strip_prefix("fizz/")) {
+        Some(release) if request.uri().path() != "/v1/version" => {
+            ReleaseTooOld::check(OldProgram::Client, release)
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Serves a connection until it is closed, or until the access token of its last request becomes invalid.

@@ -7,7 +7,8 @@ use std::{
 
 use clap::{Args, Subcommand};
 use fizz_client::full_body;
-use fizz_wire::{NodeState, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb};
+use fizz_model::{OldProgram, ReleaseTooOld};
+use fizz_wire::{Node, NodeState, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb};
 
 use crate::{
     edition::Edition,
@@ -73,6 +74,16 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
         dry_run: invocation.is_dry_run(),
         ..StartUpgrade::default()
     };
+    if !request.dry_run && args.file.is_none() && invocation.edition == Edition::Client {
+        return Err(CliError::Usage(NO_FILE.to_owned()));
+    }
+    if let Err(too_old) = check_releases(&client.nodes().await?) {
+        // Another binary may be the release that such a cluster must go through.
+        if args.file.is_none() {
+            return Err(CliError::Failed(too_old.to_string()));
+        }
+        invocation.output.warn(&too_old.to_string());
+    }
     if loses_lock_key(invocation).await {
         invocation.output.warn(
             "the secrets are locked, and no other node is alive to keep their key: after the upgrade, three people \
@@ -82,9 +93,6 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
     if !request.dry_run {
         let file = match &args.file {
             Some(file) => file.clone(),
-            None if invocation.edition == Edition::Client => {
-                return Err(CliError::Usage(NO_FILE.to_owned()));
-            }
             None => std::env::current_exe().map_err(CliError::io("can't find the fizz binary"))?,
         };
         request.signature = read_signature(&file)?;
@@ -97,6 +105,14 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
         fs::File::open(file).map_err(CliError::io(format!("can't read {}", file.display())))?;
     }
     client.start_upgrade(&request).await
+}
+
+/// Fails if a member is too old to be upgraded to this release. Its own daemon can't know that.
+fn check_releases(nodes: &[Node]) -> Result<(), ReleaseTooOld> {
+    let mut members = nodes.iter().filter(|node| node.state != NodeState::Left);
+    members.try_for_each(|node| {
+        ReleaseTooOld::check(OldProgram::Node(node.name.clone()), &node.version)
+    })
 }
 
 /// Whether a restart of the only living node would lose the key of locked secrets, which nodes keep only in memory

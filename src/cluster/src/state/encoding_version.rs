@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_model::{NodeId, NodeName, NodeState};
+use fizz_model::{NodeId, NodeName, NodeState, OldProgram, ReleaseTooOld};
 
 use super::records::NodeRecord;
 
@@ -22,6 +22,21 @@ const SEPARATOR: &str = "+form.";
 impl EncodingVersion {
     /// The encoding version of the first release. A node that advertises none reads this one.
     pub const FIRST: Self = Self(1);
+
+    /// The encoding version that every member must read: that of release 0.7. Records of older ones are still read.
+    pub const FLOOR: Self = Self(16);
+
+    /// Fails if a node with this [advertised version](Self::advertised_version) does not read [`Self::FLOOR`].
+    pub fn check_floor(node: &str, advertised_version: &str) -> Result<(), ReleaseTooOld> {
+        let (release, encoding_version) = Self::parse_advertised(advertised_version);
+        if encoding_version >= Self::FLOOR {
+            return Ok(());
+        }
+        Err(ReleaseTooOld {
+            program: OldProgram::Node(node.to_owned()),
+            release: release.to_owned(),
+        })
+    }
 
     /// The version that a node advertises: its release and the newest encoding version that it reads, as
     /// `0.3.0+form.2`. The first encoding version is not advertised.
@@ -105,6 +120,14 @@ impl NodeRecord {
     #[must_use]
     pub fn encoding_version_max(&self) -> EncodingVersion {
         EncodingVersion::parse_advertised(&self.version).1
+    }
+
+    /// Fails if the node does not read [`EncodingVersion::FLOOR`]. A record without a version says nothing about that.
+    pub fn check_floor(&self) -> Result<(), ReleaseTooOld> {
+        if self.version.is_empty() {
+            return Ok(());
+        }
+        EncodingVersion::check_floor(self.name.as_str(), &self.version)
     }
 
     /// The release of Fizz that the node runs.

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use fizz_cluster::{
     gossip::{ClusterSecret, Fetched, JoinRequest, JoinResponse, Key, SyncStep, Token, Welcome},
-    state::{Admission, ClusterState, StateUpdate, WriterId},
+    state::{Admission, ClusterState, EncodingVersion, StateUpdate, WriterId},
 };
 use fizz_io::random;
 use fizz_model::{ClusterId, CredentialTextError, NodeName, WallTime};
@@ -70,6 +70,8 @@ pub(super) async fn introduce(
         join_request.address
     };
     let admitted = async {
+        EncodingVersion::check_floor(&join_request.name, &peer.version)
+            .map_err(|error| error.to_string())?;
         if address.is_ipv4() == peer_address.is_ipv4() {
             check_address_family(&peers.admin, address)?;
         }
@@ -162,7 +164,9 @@ pub(super) async fn join(
     let preamble = Preamble { purpose: Purpose::Join, credential };
     let identity = admin.identity();
     let connected = stream::connect(address, preamble, &psk, identity, None).await;
-    let (mut stream, _) = connected.map_err(|error| describe_dial_error(&error))?;
+    let (mut stream, introducer) = connected.map_err(|error| describe_dial_error(&error))?;
+    EncodingVersion::check_floor(address, &introducer.version)
+        .map_err(|error| error.to_string())?;
     let writer = WriterId(random::number());
     let join_request = JoinRequest {
         name: admin.config().node.name.to_string(),

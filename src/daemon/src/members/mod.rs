@@ -296,7 +296,7 @@ async fn serve(
     };
     let result = match preamble.purpose {
         Purpose::Join => join::introduce(&peers, secure_stream, &peer, &preamble).await,
-        Purpose::Reconnect => reconnect::serve(admin, secure_stream, peer.id, &preamble).await,
+        Purpose::Reconnect => reconnect::serve(admin, secure_stream, &peer, &preamble).await,
         Purpose::Sync if admin.is_admitted(peer.id) => {
             sync::serve(&peers, secure_stream, &peer).await
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fizz_cluster::{
     gossip::{DatagramNumber, Epoch, Fetched, SyncStep, WholeState},
-    state::{VersionVector, decode_vector, encode_vector},
+    state::{EncodingVersion, VersionVector, decode_vector, encode_vector},
 };
 use fizz_model::NodeId;
 use fizz_node::{Event, Reconnect, Request, Response, Standing};
@@ -20,7 +20,7 @@ use super::{
     join::JoinCredential,
     sync::{self, receive, send},
 };
-use crate::stream::{self, Credential, Preamble, Purpose, SecureStream};
+use crate::stream::{self, Credential, Peer, Preamble, Purpose, SecureStream};
 
 /// How long the whole state may take to arrive.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -158,18 +158,22 @@ async fn receive_whole_state(stream: &mut SecureStream) -> Result<WholeState, St
 pub(super) async fn serve(
     admin: &ClusterAdmin,
     mut stream: SecureStream,
-    peer: NodeId,
+    peer: &Peer,
     preamble: &Preamble,
 ) -> Result<(), String> {
     let request: ReconnectRequest = receive(&mut stream).await?;
-    let response = prepare(admin, peer, preamble, &request).await;
+    let response = match EncodingVersion::check_floor(&admin.view().name_of(peer.id), &peer.version)
+    {
+        Ok(()) => prepare(admin, peer.id, preamble, &request).await,
+        Err(too_old) => Err(too_old.to_string()),
+    };
     let response = response.unwrap_or_else(ReconnectResponse::Refused);
     send(&mut stream, &response).await?;
     if !matches!(response, ReconnectResponse::Accepted { .. }) {
         return Ok(());
     }
     // This snapshot includes the copies of the keys, as their requests were answered.
-    sync::send_state(&mut stream, peer, &admin.state(), &VersionVector::default(), true).await
+    sync::send_state(&mut stream, peer.id, &admin.state(), &VersionVector::default(), true).await
 }
 
 /// Decides about a node's request, and stores copies of the keys that it needs.

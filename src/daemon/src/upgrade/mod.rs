@@ -34,7 +34,7 @@ use crate::{
     upgrade::binaries::{BinaryStore, Failure},
 };
 use step::{Step, next_step};
-pub(super) use trial::{TrialResult, encoding_version, is_trial, run_trial};
+pub(super) use trial::{TrialResult, check_predecessor, encoding_version, is_trial, run_trial};
 
 /// How long to wait for a progress report to reach the other nodes. They must know that this node is upgrading before
 /// its daemon stops.

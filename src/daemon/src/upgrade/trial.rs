@@ -14,6 +14,7 @@ use std::{
 
 use fizz_api as api;
 use fizz_cluster::state::EncodingVersion;
+use fizz_model::{OldProgram, ReleaseTooOld};
 use nix::{
     sys::{
         prctl::set_pdeathsig,
@@ -72,6 +73,14 @@ pub(crate) fn encoding_version() -> EncodingVersion {
     predecessor_version.map_or(EncodingVersion::NEWEST, |encoding_version| {
         encoding_version.min(EncodingVersion::NEWEST)
     })
+}
+
+/// Fails in the trial under a daemon that is too old. That daemon then keeps running, before anything has changed.
+pub(crate) fn check_predecessor() -> Result<(), ReleaseTooOld> {
+    if encoding_version() >= EncodingVersion::FLOOR {
+        return Ok(());
+    }
+    Err(ReleaseTooOld { program: OldProgram::Predecessor, release: "0.6 or older".to_owned() })
 }
 
 /// Runs a binary as the daemon until it is ready, with at most [`TRIALS_MAX`] attempts. The child process has ended

@@ -133,14 +133,17 @@ fn write_upgrade(store: &mut Store, upgrade: UpgradeRecord, now: Now) {
     }
 }
 
-/// Builds the record of a new upgrade. `target` is the node that received the request. Fails if a node's release is too
-/// old to read upgrade records.
+/// Builds the record of a new upgrade. `target` is the node that received the request. Fails if a member's release is too
+/// old.
 pub fn planned_upgrade(
     state: &ClusterState,
     target: NodeId,
     start: UpgradeStart,
     started: WallTime,
 ) -> Result<UpgradeRecord, Refusal> {
+    for (_, member) in state.members() {
+        member.check_floor().map_err(|error| Refusal::Conflict(error.to_string()))?;
+    }
     state.supports(UPGRADES).map_err(|error| Refusal::Conflict(error.to_string()))?;
     let UpgradeStart { binary, bytes, version, signature, canary } = start;
     let nodes = participants(state, target, canary)?;
