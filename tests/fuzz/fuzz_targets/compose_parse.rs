@@ -1,17 +1,18 @@
 //! Any bytes as a Compose file: the loader stays within its bounds and returns a result, and it loads again what it
 //! accepted and printed.
 
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use fizz::compose::{
+use fizz_compose::{
     LoadRequest, LoadedProject,
     files::MemoryFiles,
     load,
     print::{self, Style},
     problem::Problems,
 };
+#[cfg(not(test))]
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -1,8 +1,9 @@
 //! Any text as a join token or a cluster secret: it is refused, or written again as the same text except for case and
 //! surrounding spaces.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use fizz::gossip::{ClusterSecret, Token};
+use fizz_cluster::gossip::{ClusterSecret, Token};
+#[cfg(not(test))]
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|text: &str| {

@@ -1,10 +1,10 @@
 //! Any text as a template and as a file of variables: both return a result, and substitution restores escaped text.
 
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::collections::BTreeSet;
 
-use fizz::compose::{
+use fizz_compose::{
     dotenv,
     interpolate::{
         Environment,
@@ -13,6 +13,7 @@ use fizz::compose::{
     problem::Problems,
     tree::SourceId,
 };
+#[cfg(not(test))]
 use libfuzzer_sys::fuzz_target;
 
 /// Variables whose names have an even length are set.
@@ -20,7 +21,7 @@ struct TestVariables;
 
 impl Variables for TestVariables {
     fn get(&self, name: &str) -> Option<String> {
-        (name.len() % 2 == 0).then(|| name.to_lowercase())
+        name.len().is_multiple_of(2).then(|| name.to_lowercase())
     }
 
     fn report_unset(&mut self, _: &str) {}
@@ -35,6 +36,13 @@ fuzz_target!(|text: &str| {
     let mut variables = Environment::new();
     let lookup = |name: &str| TestVariables.get(name);
     let (warned_variables, problems) = (&mut BTreeSet::new(), &mut Problems::default());
-    dotenv::parse(text.as_bytes(), SourceId(0), &lookup, &mut variables, warned_variables, problems);
+    dotenv::parse(
+        text.as_bytes(),
+        SourceId(0),
+        &lookup,
+        &mut variables,
+        warned_variables,
+        problems,
+    );
     let _result = dotenv::parse_raw(text.as_bytes(), &lookup, &mut variables);
 });

@@ -1,11 +1,10 @@
 //! Any bytes as a neighbour's messages and as an invitation: they are decoded or refused, without a panic.
 
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use fizz::{
-    federation::{Frame, Hello, Invitation, Message, Open, Opened, Refusal, Welcome},
-    model::federation::Roster,
-};
+use fizz_federation::{Frame, Hello, Invitation, Message, Open, Opened, Refusal, Welcome};
+use fizz_model::federation::Roster;
+#[cfg(not(test))]
 use libfuzzer_sys::fuzz_target;
 
 fn check<T: Frame + PartialEq>(bytes: &[u8]) {

@@ -1,8 +1,9 @@
 //! Any bytes as the content of a decrypted datagram: they decode to a packet that encodes to the same meaning, or are
 //! refused.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use fizz::gossip::Packet;
+use fizz_cluster::gossip::Packet;
+#[cfg(not(test))]
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -1,8 +1,9 @@
 //! Any bytes as the start of a stream from an unknown peer: they decode to a preamble that encodes to the same bytes, or
 //! are refused.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use fizz::daemon::stream::Preamble;
+use fizz_daemon::stream::Preamble;
+#[cfg(not(test))]
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

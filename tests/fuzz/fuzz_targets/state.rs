@@ -1,8 +1,9 @@
 //! Any bytes as another member's write, vector or inventory, which the first byte selects: they decode to a value that
 //! encodes to the same meaning, or are refused.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use fizz::state;
+use fizz_cluster::state;
+#[cfg(not(test))]
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
@@ -16,13 +17,15 @@ fuzz_target!(|bytes: &[u8]| {
         }
         1 => {
             if let Ok(vector) = state::decode_vector(bytes) {
-                let encoded = state::encode_vector(&vector).expect("a decoded vector can be encoded");
+                let encoded =
+                    state::encode_vector(&vector).expect("a decoded vector can be encoded");
                 assert_eq!(state::decode_vector(&encoded).ok(), Some(vector));
             }
         }
         _ => {
             if let Ok(inventory) = state::decode_inventory(bytes) {
-                let encoded = state::encode_inventory(&inventory).expect("a decoded inventory can be encoded");
+                let encoded = state::encode_inventory(&inventory)
+                    .expect("a decoded inventory can be encoded");
                 assert_eq!(state::decode_inventory(&encoded).ok(), Some(inventory));
             }
         }

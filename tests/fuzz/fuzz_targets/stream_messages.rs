@@ -1,8 +1,9 @@
 //! Any bytes as the messages of members and joining nodes on streams: they are decoded or refused, without a panic.
 
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
-use fizz::gossip::{JoinResponse, JoinRequest, SyncResponse, SyncRequest};
+use fizz_cluster::gossip::{JoinRequest, JoinResponse, SyncRequest, SyncResponse};
+#[cfg(not(test))]
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
