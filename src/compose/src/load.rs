@@ -182,13 +182,14 @@ fn merged_model(
     Some(model)
 }
 
-/// The active profiles: those of the request, else those of `COMPOSE_PROFILES`.
+/// The active profiles: those of the request, else those of `COMPOSE_PROFILES`. As in Docker Compose, an empty
+/// list activates the empty profile, which marks the services that any other profile turns off.
 fn active_profiles(request: &LoadRequest, environment: &Environment) -> Vec<String> {
     if !request.profiles.is_empty() {
         return request.profiles.clone();
     }
     let listed = environment.get("COMPOSE_PROFILES").map(String::as_str).unwrap_or_default();
-    listed.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    listed.split(',').map(str::trim).map(str::to_owned).collect()
 }
 
 /// Selects the services, checks them, reads their `env_file`s and `label_file`s, and derives HTTP routes from their
@@ -285,6 +286,23 @@ mod tests {
         };
         assert_eq!(inactive_services(&[]), ["debug"]);
         assert!(inactive_services(&["debug"]).is_empty());
+    }
+
+    #[test]
+    fn the_empty_profile_is_active_until_another_one_is_chosen() {
+        let text = "services: {single: {image: a, profiles: ['']}, cluster: {image: a, profiles: [cluster]}}";
+        let inactive_services = |profiles: &[&str], dotenv: &str| {
+            let files =
+                [("/p/compose.yaml".into(), text.into()), ("/p/.env".into(), dotenv.into())];
+            let profiles = profiles.iter().map(|profile| (*profile).to_owned()).collect();
+            let request =
+                LoadRequest { working_dir: "/p".into(), profiles, ..LoadRequest::default() };
+            load(&request, &MemoryFiles(files.into())).unwrap().inactive_services
+        };
+        assert_eq!(inactive_services(&[], ""), ["cluster"]);
+        assert_eq!(inactive_services(&["cluster"], ""), ["single"]);
+        assert_eq!(inactive_services(&[], "COMPOSE_PROFILES=cluster"), ["single"]);
+        assert!(inactive_services(&[], "COMPOSE_PROFILES=cluster,").is_empty());
     }
 
     #[test]

@@ -30,11 +30,9 @@ impl ServiceSelection {
         let services = tree_query::section(root, "services");
         let known: BTreeSet<&str> =
             services.flat_map(|(_, service)| profiles_of(service)).collect();
-        for name in self
-            .profiles
-            .iter()
-            .filter(|profile| *profile != "*" && !known.contains(profile.as_str()))
-        {
+        for name in self.profiles.iter().filter(|profile| {
+            !["", "*"].contains(&profile.as_str()) && !known.contains(profile.as_str())
+        }) {
             let suggestion = suggest::did_you_mean(name, known.iter().copied());
             let message = format!("no service has the profile {name:?}{suggestion}");
             problems.warn(Position::default(), Path::default(), message);
