@@ -162,9 +162,6 @@ fn plan_boxed<'a: 'f, 'f>(
         for image in &to_share {
             image.pin_for_plan(images);
         }
-        if let Some(proxies) = DockerProxies::read(client) {
-            proxies.warn(client, project, &services);
-        }
         shared_names::warn(client, project, &services);
         shared_names::keep_deployed_images(client, project, &services, &mut request.images).await?;
         request.inactive = deployed_inactive(client, project).await?;
@@ -245,13 +242,18 @@ fn submit_boxed<'a>(
     Box::pin(async move { client.apply_deployment(request).await })
 }
 
-/// Plans a request as it is, without pinning images. If the project's networks span several nodes, the content of its
-/// small files is added to the request.
+/// Plans a request as it is, without pinning images. It adds the user's proxies to the request, and the content of the
+/// project's small files if its networks span several nodes.
 pub async fn plan_with_files(
     client: &Client,
     project: &Project,
     request: &mut Deploy,
 ) -> Result<Plan, Error> {
+    let proxies = if project.is_source { None } else { DockerProxies::read(client) };
+    if let Some(proxies) = &proxies {
+        proxies.add_to_services(&mut request.model);
+    }
+
     let plan = request_plan(client, request).await?;
     if !plan.overlay {
         return Ok(plan);
@@ -259,6 +261,9 @@ pub async fn plan_with_files(
     match project.project_files.attach_to(&project.model, &project.folder)? {
         Some(model) => {
             request.model = model;
+            if let Some(proxies) = &proxies {
+                proxies.add_to_services(&mut request.model);
+            }
             request_plan(client, request).await
         }
         None => Ok(plan),

@@ -164,6 +164,9 @@ fn job(name: &str, service: &Value, step: &Value, dependencies: &Map<String, Val
             job["x-fizz"][key] = value.clone();
         }
     }
+    if let Some(variables) = service.get(crate::decode::PROXY_VARIABLES) {
+        job.insert(crate::decode::PROXY_VARIABLES.to_owned(), variables.clone());
+    }
     Value::Object(job)
 }
 

@@ -1,5 +1,7 @@
 //! Builds of several services, and what decides whether they happen. `tests/differential` compares the images with Docker's.
 
+use serde_json::json;
+
 use super::*;
 
 const IDLE: &str = "command: sleep 600, stop_grace_period: 0s";
@@ -62,5 +64,37 @@ fn two_builds_under_one_name_keep_their_images_and_a_build_secret_is_needed_only
         .fizz(&["--progress", "plain", "build", "worker"])
         .expect_success()
         .stderr_contains(&[step]);
+    stack.down();
+}
+
+#[test]
+fn new_containers_get_dockers_proxies_and_other_proxies_replace_none() {
+    let service = format!("{{image: busybox, environment: {{HTTPS_PROXY: own}}, {IDLE}}}");
+    let mut stack = Stack::new("proxied", &format!("services:\n  app: {service}\n"));
+    let folder = stack.folder.display().to_string();
+    stack.set("DOCKER_CONFIG", &folder);
+    let configure = |url: &str| {
+        let proxies = json!({"httpProxy": url, "httpsProxy": url, "noProxy": "localhost"});
+        stack.write("config.json", &json!({"proxies": {"default": proxies}}).to_string());
+    };
+    let variables =
+        |name: &str| stack.exec(name, "echo $HTTP_PROXY $https_proxy $HTTPS_PROXY $no_proxy");
+    let first = "http://one.invalid http://one.invalid own localhost";
+    configure("http://one.invalid");
+    stack.up();
+    assert_eq!(variables("app-1"), first);
+
+    let before = stack.running();
+    configure("http://two.invalid");
+    stack.up();
+    stack.write("config.json", "{}");
+    stack.up();
+    assert_eq!(stack.changed_since(&before), [""; 0]);
+    stack.fizz(&["up", "--wait", "--scale", "app=2"]).expect_success();
+    assert_eq!([variables("app-1"), variables("app-2")], [first; 2]);
+
+    configure("http://two.invalid");
+    stack.fizz(&["up", "--wait", "--force-recreate"]).expect_success();
+    assert_eq!(variables("app-1"), first.replace("one", "two"));
     stack.down();
 }

@@ -13,7 +13,7 @@ mod shared;
 use fizz_model::ProjectName;
 
 use super::{
-    decode::{CONTENT_BASE64, SECRET_VERSION},
+    decode::{CONTENT_BASE64, PROXY_VARIABLES, SECRET_VERSION},
     problem::Problems,
     support::KeyTree,
     tree::{Map, Node, PathRef, Value},
@@ -145,10 +145,10 @@ impl Checker<'_> {
     }
 }
 
-/// Whether a key that is not in the table has no effect: an `x-` key of the user, or a key that Fizz itself adds to
-/// models, for the content of a config and the version of a secret.
+/// Whether a key that is not in the table gives no access: an `x-` key of the user, or a key that Fizz itself adds to
+/// models, for the content of a config, the variables for proxies and the version of a secret.
 fn is_ignored(name: &str) -> bool {
-    [CONTENT_BASE64, SECRET_VERSION].contains(&name)
+    [CONTENT_BASE64, PROXY_VARIABLES, SECRET_VERSION].contains(&name)
         || (name.starts_with("x-") && !name.starts_with("x-fizz"))
 }
 

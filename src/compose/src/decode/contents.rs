@@ -19,6 +19,9 @@ use crate::{
 /// The key of the canonical model for the content of a config that is not valid text.
 pub(crate) const CONTENT_BASE64: &str = "x-fizz-content-base64";
 
+/// The key of a service in which the client sends the variables for Docker's `proxies`.
+pub const PROXY_VARIABLES: &str = "x-fizz-proxy-variables";
+
 /// The key of a stored model for the version of a secret's value. Fizz sets it, not the user.
 pub const SECRET_VERSION: &str = "x-fizz-secret-version";
 

@@ -21,8 +21,8 @@ use std::{cell::RefCell, collections::BTreeMap, mem, sync::Arc};
 
 pub(super) use contents::CONTENT_BASE64;
 pub use contents::{
-    CONTENT_BYTES_MAX, SECRET_VERSION, inline_config_contents, inline_seccomp_profiles,
-    secret_values,
+    CONTENT_BYTES_MAX, PROXY_VARIABLES, SECRET_VERSION, inline_config_contents,
+    inline_seccomp_profiles, secret_values,
 };
 pub use declared_names::DecodeMode;
 

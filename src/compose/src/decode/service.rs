@@ -13,6 +13,7 @@ use fizz_model::{
 
 use super::{
     container,
+    contents::PROXY_VARIABLES,
     cursor::Cursor,
     declared_names::{DeclaredNames, parse_service},
     deploy, text,
@@ -106,6 +107,7 @@ fn extension(
         error_page: x_fizz::error_page::decode(&settings, names),
         mask: x_fizz::mask::decode(&settings),
         monitor: x_fizz::monitor::decode(&settings),
+        proxy_variables: service.key(PROXY_VARIABLES).pairs(),
         is_name_of_primary: x_fizz::primary::has_service_name(&settings),
     }
 }

@@ -24,6 +24,9 @@ pub struct ServiceExtension {
     pub mask: Option<Mask>,
     /// `x-fizz.monitor`.
     pub monitor: Option<Monitor>,
+    /// The variables for the `proxies` in the Docker configuration of whoever deployed it. They are no part of its
+    /// template hash, and its own variables take precedence.
+    pub proxy_variables: BTreeMap<String, String>,
     /// `x-fizz.primary.service_name`: whether the service's own name and its aliases lead only to its primary.
     pub is_name_of_primary: bool,
 }

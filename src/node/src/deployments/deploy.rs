@@ -34,6 +34,7 @@ use super::{
     planned_members::{choose_nodes_for_members, group_warnings, scaling_warnings},
     planned_services::{planned_service, planned_services},
     ports::conflicts,
+    proxy_variables::with_deployed_proxies,
     replace_reasons::explain_replacements,
     replica_requests::start_stopped_replicas,
     template_hash::template_hash,
@@ -109,6 +110,9 @@ pub(crate) fn deploy(
     errors.extend(extension_errors(store, project));
     let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
     let mut decisions = decide_all(store, &model, &selected, request, uses_mesh, now)?;
+    if let corrected @ Some(_) = with_deployed_proxies(store, &parsed_compose, &decisions)? {
+        return deploy(store, &DeployRequest { parsed_compose: corrected, ..request.clone() }, now);
+    }
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), uses_mesh);
     errors.extend(place_adopted_replicas(store, &parsed, &mut decisions, request, now));
     if !request.dry_run {

@@ -24,6 +24,7 @@ mod placement_checks;
 mod planned_members;
 mod planned_services;
 pub(super) mod ports;
+mod proxy_variables;
 mod replace_reasons;
 pub(super) mod rollout;
 pub(super) mod replica_requests;

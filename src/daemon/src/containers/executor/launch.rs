@@ -155,6 +155,9 @@ impl ExecutorState {
         let files = self.write_files(launch).await?;
         let mut request = request::container_request(self.me, launch, files)?;
         secrets::fill_in(&mut request.spec.environment, launch, &self.node.view(), &self.vault)?;
+        let mesh_range = launch.address.map(|_| self.admin.config().network.overlay);
+        let variables = &launch.extension.proxy_variables;
+        super::proxy_variables::add(&mut request.spec.environment, variables, mesh_range);
         let options = &mut request.spec.security.options;
         self.files.write_seccomp_profile(launch.container, options).await?;
         request.spec.image = image.name;

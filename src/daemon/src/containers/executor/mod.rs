@@ -20,6 +20,7 @@ mod login;
 mod masks;
 mod network_volumes;
 mod pinned_image;
+mod proxy_variables;
 mod pull;
 mod request;
 mod secrets;

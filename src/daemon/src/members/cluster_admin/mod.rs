@@ -97,7 +97,7 @@ impl ClusterAdmin {
         &self.identity
     }
 
-    pub(super) fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
