@@ -72,7 +72,14 @@ on_debian() {
     grep -q ' name: cellar' "$config" || die "removing the package took the configuration away"
     mkdir -p "$root/var/lib/fizz/volume" "$root/run/fizz" "$root/tmp/data"
     touch "$root/tmp/data/file"
-    within "$root" sh -c 'mount -t proc proc /proc && mount --bind /tmp/data /var/lib/fizz/volume && dpkg --purge fizz'
+    local volume=$root/var/lib/fizz/containerd/volumes/shop_data
+    mkdir -p "$volume"
+    touch "$volume/rows" "$root/var/lib/fizz/node.key"
+    within "$root" sh -c 'mount -t proc proc /proc && mount --bind /tmp/data /var/lib/fizz/volume && dpkg --purge fizz 2>/tmp/purged'
+    [[ -e $volume/rows ]] || die "purging deletes a volume of containerd"
+    grep -q shop_data "$root/tmp/purged" || die "purging does not name the volume that it keeps"
+    rm "$volume/rows" "$root/tmp/purged"
+    env -C "$root/var/lib" rmdir -p fizz/containerd/volumes/shop_data || die "purging keeps more than the volumes"
     [[ -e $root/tmp/data/file ]] || die "purging empties a volume that is a bind mount"
     files "$root" | diff "$work/before" - || die "purging leaves the above"
     [[ ! -e $root/run/fizz ]] || die "purging leaves /run/fizz"
