@@ -57,7 +57,7 @@ impl From<DnsOrder> for AddressOrder {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RuntimeKind {
-    /// Docker or Podman, whichever responds first in that order; containerd if neither is installed.
+    /// The one that the node has used before. At first Docker or else Podman; containerd if neither is installed.
     #[default]
     Auto,
     /// Docker.

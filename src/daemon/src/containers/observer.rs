@@ -29,6 +29,7 @@ use tracing::{debug, info, warn};
 
 use super::{
     container_inspector::ContainerInspector,
+    container_runtime::RememberedRuntime,
     liveness::{ANSWER_TIMEOUT, despite_timeouts, while_answering},
     oom_events::OomEvents,
     other_containers::OtherContainers,
@@ -68,6 +69,7 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
 pub(crate) struct Observer {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
+    remembered_runtime: RememberedRuntime,
     inspector: Arc<ContainerInspector>,
     views: watch::Receiver<Arc<NodeView>>,
     events: mpsc::Sender<Event>,
@@ -94,6 +96,7 @@ impl Observer {
         Self {
             node: services.me,
             runtime: Arc::clone(&services.runtime),
+            remembered_runtime: RememberedRuntime::in_directory(&services.config.data_dir),
             inspector: Arc::clone(&services.inspector),
             views: services.node.views.clone(),
             events: services.node.events.clone(),
@@ -282,6 +285,9 @@ impl Observer {
     /// event stream. Podman starts several programs to answer, which takes long on a busy machine.
     async fn query_version(&self) -> Result<Arc<str>, Disconnected> {
         let info = self.ask(|| self.runtime.info()).await?;
+        // The containers are still observed while the disk hangs.
+        let (remembered, name) = (self.remembered_runtime.clone(), info.name);
+        drop(tokio::task::spawn_blocking(move || remembered.store(name)));
         // Without a runtime the version is empty, which leaves a trailing space.
         Ok(format!("{} {}", info.name, info.version).trim_end().into())
     }
