@@ -72,6 +72,8 @@ impl<'a> Resolver<'a, '_> {
         let mut budget = CELLS_MAX.checked_sub(hosts.len()).ok_or(TooManyCells)?;
         let mut table = Table::new();
         let mut followed = BTreeSet::new();
+        // The labels of the redirects to HTTPS that lead to a route, or to a denial that has its own warning.
+        let mut answered = BTreeSet::new();
         for host in hosts {
             let may_match = |claim: &&Claim<'a>| claim.matcher.matches(host, None) != Match::No;
             let claims: Vec<&Claim<'a>> = claims.iter().filter(may_match).collect();
@@ -84,14 +86,31 @@ impl<'a> Resolver<'a, '_> {
                     Verdict::Forward(claim, _) => Some(claim.label),
                     Verdict::Unmatched | Verdict::Redirect | Verdict::Deny(_) => None,
                 }));
+                if matches!(verdicts[0], Verdict::Forward(..) | Verdict::Deny(_)) {
+                    let matching = claims
+                        .iter()
+                        .filter(|it| it.matcher.matches(host, Some(&cell.path)) != Match::No);
+                    answered.extend(matching.map(|claim| claim.label));
+                }
                 let routes = self.routes_of_cell(&cell, verdicts, &table, &names);
                 table.entry(cell.host).or_default().extend(routes);
             }
         }
         for claim in claims.iter().filter(|claim| !followed.contains(&claim.label)) {
-            if matches!(claim.action, Action::Forward(_)) {
-                let reason = "other labels get or may restrict all its requests";
-                self.warnings.refuse_unless_warned(claim.label.unsupported(reason));
+            match claim.action {
+                Action::Forward(_) => {
+                    let reason = "other labels get or may restrict all its requests";
+                    self.warnings.refuse_unless_warned(claim.label.unsupported(reason));
+                }
+                Action::Redirect
+                    if !answered.contains(&claim.label)
+                        && self.routable.contains(claim.service) =>
+                {
+                    let reason =
+                        "it only redirects to HTTPS, and no label serves these requests over HTTPS";
+                    self.warnings.refuse(claim.label.unsupported(reason));
+                }
+                Action::Redirect | Action::Deny(_) => {}
             }
         }
         let mut routes: Routes<'a> =

@@ -196,6 +196,25 @@ fn a_service_without_routes_gets_none_when_the_printed_model_is_loaded() {
 }
 
 #[test]
+fn a_router_whose_only_entry_point_redirects_is_reported() {
+    let flags = [
+        "--entrypoints.web.address=:80",
+        "--entrypoints.websecure.address=:443",
+        "--entrypoints.web.http.redirections.entrypoint.to=websecure",
+    ];
+    let traefik = json!({"image": "traefik:v3", "profiles": ["old"], "command": flags, "ports": ["80:80", "443:443"]});
+    let outcome = |labels: &str| Outcome::of(json!({"traefik": traefik, "web": service(labels)}));
+    let plain = "R.a.rule=Host(`a`)\nR.a.entrypoints=web";
+    outcome(plain).assert(&[], &["routers.a.rule: creates no route: it only redirects to HTTPS"]);
+
+    let secure = |host: &str| {
+        format!("{plain}\nR.b.rule=Host(`{host}`)\nR.b.entrypoints=websecure\nR.b.tls=true")
+    };
+    outcome(&secure("a")).assert(&["web a 8080 redirect"], &[]);
+    outcome(&secure("b")).assert(&["web b 8080 redirect"], &["routers.a.rule: creates no route"]);
+}
+
+#[test]
 fn labels_are_left_to_a_proxy_of_the_project() {
     let web = service("R.a.rule=Host(`a`)\ntraefik.unknown=1");
     for proxy in [

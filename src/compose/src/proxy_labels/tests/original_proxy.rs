@@ -109,7 +109,7 @@ fn a_router_whose_entry_point_redirects_stays_without_a_route_when_the_printed_m
     ];
     let proxy = traefik(&json!({"command": command, "ports": ["80:80", "443:443"]}));
     let web = service("R.a.rule=Host(`a`)\nR.a.entrypoints=web");
-    Outcome::of(json!({"proxy": proxy, "web": web})).assert(&[], &[]);
+    Outcome::of(json!({"proxy": proxy, "web": web})).assert(&[], &["it only redirects to HTTPS"]);
 }
 
 #[test]
