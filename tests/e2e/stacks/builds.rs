@@ -43,8 +43,13 @@ fn two_builds_under_one_name_keep_their_images_and_a_build_secret_is_needed_only
     let mut stack =
         Stack::new("twins", &format!("services:\n{}{}", service("web"), service("worker")));
     stack.write("Dockerfile", "FROM busybox AS web\nRUN echo web >/role\nFROM busybox AS worker\nRUN echo worker >/role\n");
+    stack.fizz(&["build"]).expect_success();
     stack
-        .fizz(&["up", "-d", "--build"])
+        .fizz(&["up", "-d", "--no-build"])
+        .expect_failure()
+        .stderr_contains(&["twins:1 may have been built for another service"]);
+    stack
+        .fizz(&["up", "-d"])
         .expect_success()
         .stderr_contains(&["build different images under the name twins:1"]);
     let before = stack.running();
@@ -54,7 +59,7 @@ fn two_builds_under_one_name_keep_their_images_and_a_build_secret_is_needed_only
         "services:",
         "secrets: {npm: {environment: UNSET_NPM_TOKEN}}\nservices:",
     );
-    stack.up();
+    stack.fizz(&["up", "--wait", "--no-build"]).expect_success();
     assert_eq!(stack.changed_since(&before), [""; 0]);
     assert_eq!(["web-1", "worker-1"].map(|name| stack.exec(name, "cat /role")), ["web", "worker"]);
 

@@ -20,7 +20,7 @@ use super::{
     image_transfer::ImageTransfers,
     node_images::{find_image, has_no_runtime},
     pins::pin_images,
-    shared_names::keep_deployed_images,
+    shared_names::{self, keep_deployed_images},
 };
 use crate::{api::Client, error::Error, project::Project, time::now};
 
@@ -115,13 +115,15 @@ pub(crate) fn action_of(
     local: &BTreeMap<String, Image>,
 ) -> ImageAction {
     let present = catalog.available_image(service, local.get(&service.container.image));
-    select_action(
-        service.pull,
-        ImageOrigin::of_service(project, service),
-        options,
-        present.as_ref(),
-        now(),
-    )
+    let origin = ImageOrigin::of_service(project, service);
+    let action = select_action(service.pull, origin, options, present.as_ref(), now());
+    if action == ImageAction::Keep
+        && !options.no_build
+        && shared_names::is_ambiguous(project, service)
+    {
+        return ImageAction::Build;
+    }
+    action
 }
 
 /// Reads the node's copies of the services' images, by reference.
@@ -258,7 +260,11 @@ fn prepare_boxed<'a>(
             image.share(&puller.transfers, &mut images).await;
         }
         let kept = with_action(ImageAction::Keep);
-        keep_deployed_images(client, project, &kept, &mut images).await?;
+        if let Some(service) =
+            keep_deployed_images(client, project, &kept, &mut images).await?.first()
+        {
+            return Err(shared_names::refusal(service));
+        }
         Ok(images)
     })
 }
