@@ -148,15 +148,6 @@ def path_of_another_node(difference: Difference, outcome: Outcome) -> bool:
     return mount.key_path is not None and (outcome.warns_of(mount.key_path) or bool(is_named))
 
 
-def read_only_file(difference: Difference, outcome: Outcome) -> bool:
-    """A source warns that a single file is read-only. A directory must stay writable."""
-    if difference.key.kind != "mount_access" or difference.fizz != "read-only":
-        return False
-    path = outcome.mount_of(difference).source.removeprefix("./")
-    has_warned = re.search(rf"^warning: .*{re.escape(path)}`.* can't write to it", outcome.output, re.M)
-    return path in outcome.survey.scenario.project.files and bool(has_warned)
-
-
 def lost_dns_key(difference: Difference) -> str | None:
     """The Compose key that replaces the engine's setting, if the difference follows from its loss."""
     kind, subject = difference.key
@@ -228,7 +219,6 @@ ANNOUNCED_RULES = {
     "announced dns": announced_dns,
     "announced ports": port_of_new_project,
     "announced backend": backend_of_new_project,
-    "announced read-only file": read_only_file,
     "approved variable": approved_variable,
     "approved file": approved_file,
 }

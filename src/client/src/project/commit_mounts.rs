@@ -75,6 +75,14 @@ impl<'a> MountWriter<'a> {
                 self.frozen.insert(mount.key());
                 self.send(mount)?;
             }
+            Form::Refused => {
+                let path = mount.source.strip_prefix(self.root).unwrap_or(&mount.source);
+                return Err(format!(
+                    "Git tracks `./{}`, and the container could not write to it; add `:ro`, or to keep data there, {}",
+                    path.display(),
+                    self.rules.way_to_write()
+                ));
+            }
             Form::Stored if self.rules.stored_files.contains_key(&mount.source) => {
                 *self.entry(mount) = Value::Null;
             }

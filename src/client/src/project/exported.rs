@@ -148,7 +148,7 @@ fn difference_from_checkout(
     let on_node = &mount.on_node;
     let way = rules.way_to_write();
     Some(match form {
-        Form::Sent | Form::Frozen if mount.is_writable => {
+        Form::Frozen if mount.is_writable => {
             format!(
                 "Git tracks `{path}`, so the container can't write to it; add `:ro`, or to keep data there, {way}"
             )
@@ -172,7 +172,7 @@ fn difference_from_checkout(
         Form::NodePath if mount.source.iter().any(|name| name == "~") => format!(
             "a source has no home directory, so this path is {on_node} on the nodes; write an absolute or a relative path"
         ),
-        Form::NodePath | Form::Copied | Form::Sent | Form::Stored => return None,
+        Form::NodePath | Form::Copied | Form::Sent | Form::Refused | Form::Stored => return None,
     })
 }
 
@@ -233,7 +233,7 @@ mod tests {
         let ciphertext = r#"{"data": "ENC[AES256_GCM,data:AA==]", "sops": {"mac": "ENC[]"}}"#;
         for (keys, section, subject) in [
             ("volumes: ['./pub:/pub:ro']", "", "`pub/file` is"),
-            ("volumes: ['./pub/file:/file']", "", "`pub/file` is"),
+            ("volumes: ['./pub/file:/file:ro']", "", "`pub/file` is"),
             ("configs: [it]", "configs: {it: {file: pub/file}}", "configs.it: its file is"),
             ("secrets: [it]", "secrets: {it: {file: pub/file}}", "secrets.it: its file is"),
         ] {
@@ -265,7 +265,7 @@ mod tests {
     fn tracked_files_are_sent_and_other_paths_are_data() {
         let scope = tempfile::tempdir().unwrap();
         let export = Export::new(scope.path().to_owned(), "shop");
-        let compose = "services:\n  web:\n    image: web\n    volumes: [../web.conf:/web.conf, ./data:/data, ../new:/new, \
+        let compose = "services:\n  web:\n    image: web\n    volumes: [../web.conf:/web.conf:ro, ./data:/data, ../new:/new, \
                        ../../out:/out, /etc/hosts:/hosts]\n";
         for (path, text) in
             [("deploy/compose.yaml", compose), ("web.conf", "on"), ("deploy/data/.gitkeep", "")]
@@ -288,10 +288,17 @@ mod tests {
             (&json!("/web.conf"), &json!("0"))
         );
         assert_eq!(project.files, [Path::new("/srv/x/deploy/compose.yaml")]);
-        assert!(
-            project.warnings.to_string().contains("Git tracks `web.conf`"),
-            "{}",
-            project.warnings
-        );
+    }
+
+    #[test]
+    fn a_writable_tracked_path_is_refused_if_it_cannot_be_data() {
+        for path in ["./conf", "./conf/web.ini"] {
+            let compose = format!("services: {{web: {{image: web, volumes: ['{path}:/it']}}}}");
+            let error = detach(&[("compose.yaml", &compose), ("conf/web.ini", "on")]).unwrap_err();
+            assert!(
+                error.contains(&format!("Git tracks `{path}`")) && error.contains("add `:ro`"),
+                "{error}"
+            );
+        }
     }
 }

@@ -22,11 +22,9 @@ pub struct MountRules {
     pub has_file_sets: bool,
     /// Whether the project may mount paths in its directory.
     pub may_keep_data: bool,
-    /// The services and targets of the mounts that stay read-only, as release 0.5 deploys them. As data, they would move
-    /// all replicas to one node.
+    /// The services and targets of the mounts that stay read-only, as an earlier release has deployed them. As data, they
+    /// would move all replicas to one node.
     pub frozen: BTreeSet<(String, String)>,
-    /// The paths of the nodes that the running version writes to.
-    pub written_paths: BTreeSet<String>,
     /// The paths that the running version mounts even if they don't exist.
     pub optional_paths: BTreeSet<String>,
     /// The texts of the files of `fizz env`, by their paths in the export.
@@ -101,6 +99,8 @@ pub(super) enum Form {
     Sent,
     /// The same, although the path is data in a checkout. See [`MountRules::frozen`].
     Frozen,
+    /// Nothing: the mount is writable, and the project may not keep data. Its writes would fail.
+    Refused,
     /// Only files of `fizz env`.
     Stored,
 }
@@ -115,28 +115,32 @@ impl MountRules {
         forms.collect()
     }
 
-    /// Whether the containers of a checkout would keep data there. A single tracked file is nearly always a configuration
-    /// that lacks `:ro`, which must not tie its service to a node.
+    /// Whether the containers of a checkout would keep data there. A single file that stays read-only does not turn the
+    /// directories around it into data.
     fn is_data(&self, mount: &RelativeMount) -> bool {
         mount.is_writable
             && !self.stored_files.contains_key(&mount.source)
-            && (!mount.is_tracked
-                || mount.source.is_dir()
-                || mount.has_data_settings
-                || self.written_paths.contains(&mount.on_node))
+            && !(mount.source.is_file() && self.is_frozen(mount))
+    }
+
+    fn is_frozen(&self, mount: &RelativeMount) -> bool {
+        self.frozen.contains(&mount.key()) && !(self.may_keep_data && mount.has_data_settings)
     }
 
     fn form(&self, mount: &RelativeMount, overlaps_data: bool) -> Form {
         if self.stored_files.contains_key(&mount.source) {
             Form::Stored
         } else if mount.is_tracked {
-            let is_frozen = self.frozen.contains(&mount.key()) && !mount.has_data_settings;
-            if !overlaps_data || !self.may_keep_data {
+            if !mount.is_writable && !(overlaps_data && self.may_keep_data) {
                 Form::Sent
-            } else if is_frozen || !self.has_file_sets {
+            } else if self.is_frozen(mount) {
                 Form::Frozen
-            } else {
+            } else if !self.may_keep_data {
+                Form::Refused
+            } else if self.has_file_sets {
                 Form::Copied
+            } else {
+                Form::Frozen
             }
         } else if overlaps_data {
             Form::NodePath

@@ -372,7 +372,7 @@ impl<'a> Attempt<'a> {
                     fingerprint,
                     builds,
                     skipped,
-                    frozen_mounts: Some(mounted.frozen),
+                    read_only_mounts: Some(mounted.frozen),
                     ..self.next.clone()
                 };
                 self.deploy(*request, provenance).await?;

@@ -259,6 +259,23 @@ fn a_mount_of_an_earlier_release_stays_as_it_is_until_it_is_marked_as_data() {
     assert!(sets_of(&project)[0].destination.is_some() && mounted.frozen.is_empty());
 }
 
+#[test]
+fn a_writable_file_is_data_unless_it_was_deployed_read_only() {
+    let mut node = Node::new();
+    let (project, _) = node.load("./data/a:/a", "a=1").unwrap();
+    assert_eq!(sets_of(&project)[0].destination.as_deref().map(Path::new), Some(&*node.data("a")));
+    assert!(project.warnings.to_string().is_empty());
+
+    let (read_only, _) = node.load("'./data/a:/a:ro'", "a=1").unwrap();
+    node.rules.frozen.insert(("web".to_owned(), "/a".to_owned()));
+    for may_keep_data in [true, false] {
+        node.rules.may_keep_data = may_keep_data;
+        let (project, mounted) = node.load("./data/a:/a", "a=1").unwrap();
+        assert_eq!(project.model, read_only.model);
+        assert_eq!(mounted.frozen, node.rules.frozen);
+    }
+}
+
 fn released_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/0.6").join(name)
 }

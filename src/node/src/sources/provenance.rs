@@ -31,8 +31,9 @@ pub struct Provenance {
     pub settings: Option<String>,
     /// The newer commit that it does not have, as that was rolled back.
     pub skipped: Option<SkippedCommit>,
-    /// The services and targets of the mounts that stay read-only, as release 0.5 deploys them. That release records none.
-    pub frozen_mounts: Option<BTreeSet<(String, String)>>,
+    /// The services and targets of the mounts that stay read-only without `:ro`. Releases before 0.8 record none, so all that
+    /// they have sent stays read-only.
+    pub read_only_mounts: Option<BTreeSet<(String, String)>>,
     /// The author of its commit. Releases before 0.7 record none.
     pub author: Option<String>,
     /// The parent, if it is a version of a preview.

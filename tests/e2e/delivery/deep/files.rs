@@ -10,12 +10,12 @@ use crate::delivery::{
 };
 
 #[test]
-fn tracked_mounts_travel_with_and_without_ro() {
+fn read_only_tracked_mounts_travel() {
     let shop = Project::new("mounted");
     shop.repository.write("site/pages/index", "one");
     shop.repository.write("web.conf", "on");
-    shop.repository.commit_compose(&web("volumes: ['./site:/site:ro', './web.conf:/web.conf']"));
-    assert_contains(&shop.add(&[]), "Git tracks `web.conf`");
+    shop.repository.commit_compose(&web("volumes: ['./site:/site:ro', './web.conf:/web.conf:ro']"));
+    shop.add(&[]);
     let content = || shop.exec("web", "echo $(cat /site/pages/* /web.conf)");
     assert_eq!(content(), "oneon");
     assert_contains(&shop.exec("web", "(echo off >/web.conf) 2>&1 || true"), "Read-only");
