@@ -1,9 +1,10 @@
 //! Upgrades of the cluster, as far as a single node can test them. `tests/e2e/cluster` has the rest.
 
 use fizz_api::Limits;
+use hyper::{Method, header::USER_AGENT};
 use serde_json::json;
 
-use crate::harness::Harness;
+use crate::{client::request, harness::Harness};
 
 const UPGRADE: &str = "/v1/cluster/upgrade";
 
@@ -30,4 +31,24 @@ async fn missing_and_unknown_arguments_are_named() {
     let unknown = action("undo").await.json();
     assert_eq!(unknown["problems"][0], "action: unknown value `undo`; use pause, resume or abort");
     action("pause").await.expect_problem(409, "conflict");
+}
+
+#[tokio::test]
+async fn a_client_before_0_7_gets_only_the_version() {
+    let harness = Harness::new();
+    let get = |path: &str, agent: &str| {
+        let mut request = request(Method::GET, path, None);
+        request.headers_mut().insert(USER_AGENT, agent.parse().unwrap());
+        harness.send(request)
+    };
+    let refused = get("/v1/nodes", "fizz/0.6.0").await.json();
+    assert!(
+        refused["detail"].as_str().unwrap().starts_with("this client runs Fizz 0.6.0"),
+        "{refused}"
+    );
+    assert!(refused["hint"].as_str().unwrap().starts_with("install"), "{refused}");
+    assert!(get("/v1/version", "fizz/0.6.0").await.json()["version"].is_string());
+    for agent in ["fizz/0.7.0", "curl/0.6.0"] {
+        assert!(get("/v1/nodes", agent).await.json().is_array(), "{agent}");
+    }
 }

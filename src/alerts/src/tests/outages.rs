@@ -160,3 +160,20 @@ fn a_registry_that_is_down_is_a_problem_after_15_minutes() {
     });
     assert_eq!(seconds, Some(900));
 }
+
+#[test]
+fn a_member_that_returns_with_a_release_before_0_7_is_a_problem() {
+    for (version, is_too_old) in [("0.6.0+form.15", true), ("0.7.0+form.16", false)] {
+        let mut node = new_node();
+        let record = NodeRecord {
+            version: version.to_owned(),
+            ..NodeRecord::without_machine_facts("b".parse().unwrap(), NodeState::Alive, START)
+        };
+        write(&mut node, Change::Node(NodeId(2), Some(Arc::new(record))));
+        let assessment =
+            assess(&node.view(), &[], &LocalFacts::default(), &Evidence::default(), START);
+        let subjects = assessment.into_report(vec![]).subjects();
+        let summary = &subjects.iter().find(|it| it.name == "node:b").unwrap().summary;
+        assert_eq!(summary.contains("must be upgraded"), is_too_old, "{summary}");
+    }
+}
