@@ -25,7 +25,7 @@ def upgrade_release(shop: Installation, program: Path) -> None:
         push_note(shop)
         shop.source.sync()
         shop.source.expect_state("current")
-        shop.truth.expect_quiet(apart_from="recipe_outdated")
+        shop.truth.expect_quiet()
         outage = measure("upgrade", "", shop.customer, began)
     orders = sum(began < it.answered for it in shop.customer.acknowledged)
     shop.journal.say(f"upgrade from {earlier.pop()} to {later.pop()} in {seconds:.0f} s: {orders} orders, {outage}")

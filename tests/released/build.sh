@@ -3,7 +3,7 @@
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../machine.sh"
 
-COMMIT=445d8a76
+COMMIT=89e02278
 
 cache=$(user_cache)/release-$COMMIT
 sources=$PWD/target/release-$COMMIT

@@ -110,8 +110,8 @@ suite_deep_upgrade() {
         --step 'power-cut node=owner' --step restore --step rollback-commit
     has_prerequisites s3-server || return 0
     tests "upgrade of the site" upgrade_last_release "${OBSERVE_SITE[@]}" \
-        --setup 'disks=own migration=job snapshot=no backups=scheduled recipe=1' \
-        --step power-cut-primary-holder --step 'restore-to-time to=earlier undo=no'
+        --setup 'disks=own migration=job snapshot=no backups=scheduled recipe=2' \
+        --step power-cut-primary-holder --step 'restore-to-time undo=no'
 }
 
 # upgrade_last_release COMMAND...: runs the observer on a cluster that the last release has set up.

@@ -10,8 +10,8 @@ use fizz_cluster::{
     },
     secrets::{LockKeys, StoredVault, WrappingKeys, unwrap_secret},
     state::{
-        ApplyOutcome, ClusterState, EncodingVersion, GroupKey, NoticeKind, SecretPath, WriterId,
-        decode_write,
+        ApplyOutcome, ClusterState, EncodingVersion, GroupKey, NoticeKind, PreviewCopyStage,
+        SecretPath, SourceRole, WriterId, decode_write,
     },
 };
 use fizz_compose::{
@@ -21,7 +21,8 @@ use fizz_compose::{
 };
 use fizz_history::{History, SIZE_MIN, Selection};
 use fizz_model::{
-    ContainerState, Millis, ProjectName, ProjectRights, SecretScope, WallTime, git::GitRef,
+    ContainerState, Millis, MonotonicTime, Now, ProjectName, ProjectRights, SecretScope, WallTime,
+    git::GitRef,
 };
 use fizz_registry as registry;
 use fizz_wire::{Backup, ProjectRight};
@@ -29,7 +30,7 @@ use miniz_oxide::inflate::decompress_to_vec;
 use serde::de::DeserializeOwned;
 
 use super::disk::tests::Scratch;
-use crate::{identity, store::Store, stream::read_message};
+use crate::{identity, store::Store, stream::read_message, timekeeping};
 
 fn released_file(file: &str) -> Vec<u8> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released");
@@ -344,4 +345,76 @@ fn the_backup_of_0_6_has_the_additions_of_version_9() {
     assert_eq!(sources.token_rights["ada"], [ProjectRight::Build]);
     assert_eq!(sources.variables["blog"]["./local.conf"].0.as_slice(), b"debug = off\n");
     assert!(sources.files["wiki"].0.ends_with(b"\0wiki.env\0LANGUAGE=en\n"));
+}
+
+#[test]
+fn a_data_directory_of_0_7_opens_with_the_records_of_encoding_version_16() {
+    let scratch = Scratch::new();
+    let (_store, state) = open(&scratch, "0.7");
+    assert_eq!(state.encoding_version(), EncodingVersion::FLOOR);
+    assert!(state.members().all(|(_, member)| member.check_floor().is_ok()));
+
+    let shop: ProjectName = "shop".parse().unwrap();
+    let preview: ProjectName = "shop-f-search-e0ce40d1".parse().unwrap();
+    assert!(state.watches().iter().any(|(key, watch)| key.project == shop && watch.is_complete));
+    assert!(
+        state.branches().get(&shop).unwrap().branches["f/search"].commit.starts_with("8d6092a")
+    );
+    assert_matches!(&state.sources().get(&shop).unwrap().role, SourceRole::Parent(it) if it.branches == "f/*");
+    assert_matches!(&state.sources().get(&preview).unwrap().role, SourceRole::Preview(it) if it.parent == shop);
+    let (key, copy) = state.preview_copies().iter().next().unwrap();
+    assert_eq!((&key.project, &copy.origin.project), (&preview, &shop));
+    assert_matches!(copy.stage, PreviewCopyStage::Done { .. });
+
+    assert!(state.people().iter().any(|(_, person)| person.name == "root"));
+    let provider = state.identity_provider().unwrap();
+    assert_eq!((provider.name.as_str(), provider.client_id.as_str()), ("Gitea", "console"));
+    let (whom, mapping) = state.mappings().iter().next().unwrap();
+    assert_eq!(whom.to_string(), "group:web");
+    let (_, login) = state.provider_logins().iter().next().unwrap();
+    assert_eq!(login.person.to_string(), "grace@shop.test");
+    assert_eq!((login.provider, login.mappings[whom]), (provider.edition, mapping.edition));
+}
+
+#[test]
+fn the_services_of_0_7_are_decoded_with_their_new_keys() {
+    let scratch = Scratch::new();
+    let (_store, state) = open(&scratch, "0.7");
+    let extension_of = |project: &str, service: &str| {
+        let name: ProjectName = project.parse().unwrap();
+        let mut model: serde_json::Value =
+            state.deployments().get(&name).unwrap().model.parse().unwrap();
+        for (key, record) in state.services_of(&name) {
+            model["services"][key.service.as_str()] = record.template.definition.parse().unwrap();
+        }
+        let mut problems = Problems::default();
+        let project = extended_project(&to_tree(&model), &mut problems, DecodeMode::Stored);
+        assert!(!problems.has_errors(), "{problems}");
+        project.unwrap().extension.of(&service.parse().unwrap()).clone()
+    };
+    let web = extension_of("shop", "web");
+    assert_eq!(web.error_page.as_deref(), Some("sorry"));
+    assert!(web.mask.is_some());
+    let db = extension_of("db", "db");
+    assert!(db.is_name_of_primary && db.monitor.as_ref().unwrap().has_measurements);
+}
+
+#[test]
+fn the_backup_of_0_7_is_read_without_loss() {
+    let saved = inflated_file("0.7/backup.json.deflate");
+    let backup = Backup::read(&saved).unwrap();
+    assert_eq!(backup.fizz_backup, 10);
+    assert_eq!(backup.sources.preview_variables["shop"]["MODE"].0.as_slice(), b"preview");
+    assert!(backup.sources.single_sign_on.mappings.contains_key("group:web"));
+    let read = serde_json::to_value(backup).unwrap();
+    assert!(read == serde_json::from_slice::<serde_json::Value>(&saved).unwrap());
+}
+
+#[test]
+fn the_proven_time_of_0_7_is_continued() {
+    let scratch = Scratch::new();
+    std::fs::write(scratch.0.join("proven-time.json"), released_file("0.7/proven-time.json"))
+        .unwrap();
+    let now = Now { monotonic: MonotonicTime(5), wall: WallTime(1_900_000_000_000) };
+    assert_eq!(timekeeping::load(&scratch.0, now).for_deletions(now), WallTime(1_799_565_013_019));
 }
