@@ -115,10 +115,10 @@ class Truth:
         passes = lambda: node in self.cluster.lab.off or self.cluster.fizz.ask("doctor", node=node).status == 0
         self.expect_problem(f"`fizz doctor` fails on {node}", unless=passes)
 
-    def expect_quiet(self, apart_from: str = "") -> None:
-        """Called while nothing is broken. `apart_from` is a kind of problem that may be reported nevertheless."""
+    def expect_quiet(self) -> None:
+        """Called while nothing is broken."""
         began = time.time()
         is_quiet = lambda: QUIET_SECONDS < time.time() - max(began, self.customer.last_failure())
         self.judge.expect(4, lambda: self.judge.wait(is_quiet, QUIET_SECONDS), "requests keep failing without a fault")
-        if problems := [problem["title"] for problem in self.problems() if problem["kind"] != apart_from]:
+        if problems := [problem["title"] for problem in self.problems()]:
             raise Violation(3, f"requests have succeeded for {QUIET_SECONDS} s, and status reports: {'; '.join(problems)}")

@@ -111,7 +111,7 @@ suite_deep_upgrade() {
     has_prerequisites s3-server || return 0
     tests "upgrade of the site" upgrade_last_release "${OBSERVE_SITE[@]}" \
         --setup 'disks=own migration=job snapshot=no backups=scheduled recipe=2' \
-        --step power-cut-primary-holder --step 'restore-to-time undo=no'
+        --step power-cut-primary-holder --step 'restore-to-time to=recent undo=no'
 }
 
 # upgrade_last_release COMMAND...: runs the observer on a cluster that the last release has set up.

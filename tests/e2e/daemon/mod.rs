@@ -48,6 +48,33 @@ fn start_shop() -> Machine {
 }
 
 #[test]
+fn the_runtime_that_answers_is_remembered() {
+    let machine = Machine::start();
+    machine.wait_until("the data directory names the runtime", |machine| {
+        let name = fs::read_to_string(machine.data_dir().join("runtime")).unwrap_or_default();
+        ["docker\n", "podman\n", "containerd\n"].contains(&name.as_str())
+    });
+}
+
+#[test]
+fn the_trial_under_a_daemon_before_0_7_fails_before_it_opens_the_data_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    let data_dir = folder.path().join("data");
+    let config = folder.path().join("config.yaml");
+    fs::write(&config, format!("data_dir: {}\nnode: {{name: here}}", data_dir.display())).unwrap();
+    let mut daemon = Command::new(env!("CARGO_BIN_EXE_fizz"));
+    let output = daemon
+        .args(["daemon", "--config"])
+        .arg(config)
+        .env("FIZZ_UPGRADE_TRIAL", "15")
+        .output()
+        .unwrap();
+    let error = harness::text(&output.stderr);
+    assert!(error.contains("first upgrade the cluster to 0.7"), "{error}");
+    assert!(!output.status.success() && !data_dir.exists());
+}
+
+#[test]
 fn a_configuration_is_checked_without_a_daemon() {
     let file = std::env::temp_dir().join(format!("fizz-check-{}.yaml", std::process::id()));
     let check = |text: &str| {

@@ -187,3 +187,16 @@ fn the_entries_of_writers_with_possibly_superseded_writes_are_not_joined() {
         *state.version_vector()
     );
 }
+
+#[test]
+fn only_nodes_that_read_the_floor_are_accepted() {
+    for (advertised, is_accepted) in
+        [("0.1.0", false), ("0.7.0+form.15", false), ("0.7.0+form.16", true)]
+    {
+        assert_eq!(
+            EncodingVersion::check_floor("a", advertised).is_ok(),
+            is_accepted,
+            "{advertised}"
+        );
+    }
+}
