@@ -39,6 +39,8 @@ pub const PROXY_LISTENER: &str = "the HTTP proxy";
 pub struct Evidence {
     pub(crate) ports: BTreeMap<(Run, u16), PortEvidence>,
     pub(crate) taken_ports: Vec<TakenPort>,
+    /// The runs that have used multicast or broadcast.
+    pub(crate) multicast: BTreeSet<Run>,
     /// The recent counts of each service and route, the newest last.
     pub(crate) requests: BTreeMap<(ServiceKey, String), VecDeque<(MonotonicTime, RequestCounts)>>,
     /// The routes whose requests have all failed since some time.
@@ -231,6 +233,11 @@ impl Evidence {
         self.ports.insert((run, port), PortEvidence { state, was_open });
     }
 
+    /// Records that a container uses multicast or broadcast.
+    pub fn record_multicast(&mut self, run: Run) {
+        self.multicast.insert(run);
+    }
+
     /// Records all published ports on which other programs listen.
     pub fn record_taken_ports(&mut self, ports: Vec<TakenPort>) {
         self.taken_ports = ports;
@@ -354,9 +361,11 @@ impl Evidence {
 
     /// Forgets what is over. Returns the numbers of kills since the last call.
     pub fn advance(&mut self, view: &BaseView, now: WallTime) -> BTreeMap<ContainerId, u32> {
-        self.ports.retain(|((id, restarts), _), _| {
+        let is_current = |(id, restarts): &Run| {
             view.state.container(*id).is_some_and(|it| it.restart_count == *restarts)
-        });
+        };
+        self.ports.retain(|(run, _), _| is_current(run));
+        self.multicast.retain(is_current);
         self.kills.retain(|_, kills| now < kills.last + KILLS_REPORTED);
         for (id, count) in &self.new_kills {
             let kills = self.kills.entry(*id).or_insert(Kills { count: 0, first: now, last: now });

@@ -28,7 +28,8 @@ pub use assessment::{Assessment, Deadlines, Report};
 pub use blackout::BlackoutWatch;
 pub use condition::{Condition, LocalFacts};
 pub use conditions::{
-    assess, conditions, doubts, id_with_kind, missing_port, notices, sort_by_urgency,
+    assess, conditions, doubts, id_with_kind, missing_port, notices,
+    services::multicast::multicast_peer, sort_by_urgency,
 };
 pub use destination::{Destination, Rejection};
 pub use email::{Email, MailRoute, MailSecurity};

@@ -108,6 +108,8 @@ text_enum! {
         NodeTooOld = "node_too_old",
         /// A notice: the container engine has created a container with a warning, as when it ignores a limit.
         EngineWarning = "engine_warning",
+        /// A replica looks for its peers by multicast or broadcast, which the mesh does not carry.
+        MulticastLost = "multicast_lost",
     }
 }
 

@@ -10,7 +10,7 @@ mod nodes;
 mod notices;
 mod recipes;
 mod routes;
-mod services;
+pub(crate) mod services;
 mod sources;
 mod tokens;
 

@@ -2,6 +2,7 @@
 
 mod channels;
 pub(crate) mod expiries;
+mod multicast;
 mod oom_kills;
 mod ports;
 mod smtp_client;

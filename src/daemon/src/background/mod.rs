@@ -180,6 +180,7 @@ fn watch_problems(
     });
     run.task("expiries", SHORT, |it| Expiries::new(services).watch(it));
     run.task("ports", SHORT, |it| alerts().watch_ports(it));
+    run.task("multicast", SHORT, |it| alerts().watch_multicast(it));
     run.duty("monitors", Arc::new(Monitors::new(services, run.tasks)));
     run.task("oom kills", SHORT, |it| alerts().watch_oom_kills(it));
     run.task("requests", SHORT, |it| alerts().watch_proxy(services.http.clone(), it));

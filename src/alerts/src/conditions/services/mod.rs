@@ -5,6 +5,7 @@ mod doubts;
 mod images;
 mod jobs;
 mod monitors;
+pub(crate) mod multicast;
 mod observed;
 mod primary;
 mod redundancy;
@@ -116,6 +117,7 @@ pub(super) fn assess(
             assessment.problems(service.crashing_version());
             assessment.own_problems(view.me, service.failed_monitors(evidence));
             assessment.own_problems(view.me, service.image_mismatch(evidence));
+            assessment.own_problems(view.me, service.lost_multicast(evidence));
         }
         if service.knows_why_unready() {
             assessment.mark_firsthand(key.to_string());
