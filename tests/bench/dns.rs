@@ -70,6 +70,7 @@ fn zone_inputs() -> ZoneInputs {
         key: key(service),
         networks: [(network(service), BTreeSet::from([format!("alias-{service}")]))].into(),
         links: vec![],
+        external_links: vec![],
         resolvers: vec![],
         search_domains: vec![],
         ports: vec![ServicePort { name: Some("http".into()), number: 80, protocol: "tcp" }],

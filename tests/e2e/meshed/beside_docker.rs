@@ -138,13 +138,10 @@ fn containers_keep_what_they_have_under_docker() {
     });
     expect_all_answers(&nodes);
 
-    // Another project's `db` would get the connections of `api`.
+    // Another project's `db` does not get the connections of `api`.
     docker(&nodes, "b", &["rename", "legacy", "db"]);
-    let warnings = nodes.run_for_stderr("b", &["-f", &file.0, "up", "--dry-run"]);
-    assert!(
-        warnings.contains("`db` leads to container db on Docker's network `proxy`"),
-        "{warnings}"
-    );
+    wait_for_answer(&nodes, "db", "db", "legacy");
+    assert_eq!(docker(&nodes, "b", &["exec", "shop-api-1", "wget", "-qO-", "http://db/"]), "db");
     nodes.run("a", &["-p", "shop", "down"]);
     assert_eq!(docker(&nodes, "b", &["ps", "-a", "--format", "{{.Names}}"]), "db");
     docker(&nodes, "b", &["network", "inspect", "proxy"]);

@@ -23,7 +23,6 @@ mod networks;
 mod placeholders;
 mod preflight;
 mod rewrite;
-mod shadowed_names;
 mod submit;
 mod surroundings;
 mod traefik_names;
@@ -110,7 +109,6 @@ impl Deployment<'_> {
             if let Some(spec) = &admitted.extended_project()
                 && losses.is_empty()
             {
-                explanation.add_warnings(shadowed_names::warnings(app, &inventory, spec).await);
                 if !is_move {
                     explanation.add_warnings(moving_in::unfound_backends(app, spec).await);
                 }

@@ -20,7 +20,7 @@ use super::{
     engine_inventory::EngineInventory,
     engine_settings::{self, Differences, LAN_DRIVERS},
     existing_networks::unknown_network,
-    shadowed_names, submit,
+    submit,
 };
 use crate::{
     access::confinement::Trust,
@@ -171,7 +171,7 @@ async fn find_losses(
     let view = app.backend.view();
     let has_oci_hook = engine.has_oci_hook && cluster_allows_oci_hook(&view.state);
     let planned = Move { project, other_containers, has_oci_hook };
-    let mut errors = shadowed_names::find(project, other_containers);
+    let mut errors = vec![];
     for (key, network) in &project.networks {
         let is_of_other_project = view
             .projects

@@ -50,6 +50,7 @@ pub(super) fn member(
     };
     Member {
         host_names: spec.map(|spec| host_names(state, container, spec)).unwrap_or_default(),
+        short_id: Some(container.id.short()),
         is_up: container.state.is_up(),
         role,
         is_name_of_primary: extension.is_some_and(|it| it.is_name_of_primary),

@@ -7,7 +7,10 @@ use std::{
 
 use fizz_model::{
     ContainerId, ServiceKey,
-    spec::{ContainerSpec, NetworkMode, Protocol, ServiceSpec, swarm_service_name},
+    spec::{
+        ContainerSpec, NetworkMode, Placeholder, ProjectSpec, Protocol, ServiceSpec,
+        swarm_service_name,
+    },
 };
 use ipnet::IpNet;
 
@@ -65,18 +68,24 @@ impl TopologyView<'_> {
                 // The value of `{{.Service.Name}}` resolves, as in Swarm.
                 let swarm_name = (service.x_fizz.placeholders)
                     .then(|| swarm_service_name(project.as_str(), name.as_str()));
+                let host_name = shared_host_name(spec, service);
                 let mut networks = BTreeMap::new();
                 for (key, attachment) in attachments {
                     let Some(network) = spec.networks.get(key) else { continue };
-                    let aliases = attachment.aliases.iter().chain(&swarm_name).cloned().collect();
+                    let aliases = attachment.aliases.iter().chain(&swarm_name).chain(host_name);
+                    let aliases = aliases.cloned().collect();
                     networks.insert(NetworkName(network.name.as_str().into()), aliases);
                 }
                 let resolvers = self.resolvers(&service.container, &networks);
                 let links = service.container.links.iter();
+                let external_links = service.container.external_links.iter();
                 services.push(Service {
                     key: ServiceKey { project: project.clone(), service: name.clone() },
                     networks,
                     links: links.map(|(to, name)| (name.clone(), to.clone())).collect(),
+                    external_links: external_links
+                        .map(|(to, name)| (name.clone(), to.clone()))
+                        .collect(),
                     resolvers,
                     search_domains: search_domains_of(&service.container),
                     ports: ports_of(service),
@@ -149,6 +158,15 @@ impl TopologyView<'_> {
         }
         replicas
     }
+}
+
+/// The `hostname` of a service, if it stands for all its replicas, as an alias does. It never adds to the name of a service.
+fn shared_host_name<'a>(project: &ProjectSpec, service: &'a ServiceSpec) -> Option<&'a String> {
+    let name = service.container.hostname.as_ref()?;
+    let is_of_one_replica = service.x_fizz.group.is_some()
+        || (service.x_fizz.placeholders && !Placeholder::all_in(name).is_empty());
+    let is_taken = project.services.keys().any(|other| other.as_str().eq_ignore_ascii_case(name));
+    (!is_of_one_replica && !is_taken).then_some(name)
 }
 
 /// The search domains that a service configures: those of `dns_search`, and the domain of its hostname (resolv.conf(5)).

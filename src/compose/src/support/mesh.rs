@@ -17,11 +17,6 @@ pub(super) const IGNORED_KEYS: &[(&str, ValueFilter, &str)] = &[
     ),
     ("networks.*.ipam.driver", ValueFilter::NoneOf(&["default"]), NO_DRIVERS),
     ("networks.*.ipam.options", ValueFilter::Set, NO_DRIVERS),
-    (
-        "services.*.external_links",
-        ValueFilter::Set,
-        "containers of other projects are reachable only on a shared network, by their own names; share a network",
-    ),
     ("services.*.mac_address", ValueFilter::Set, NO_LINK_LAYER),
     ("services.*.networks.*.driver_opts", ValueFilter::Set, NO_DRIVERS),
     ("services.*.networks.*.gw_priority", ValueFilter::Set, ONE_INTERFACE),

@@ -268,6 +268,7 @@ fn names_ports_and_routes_lead_to_the_only_replica_that_passes_the_primary_check
             key: web(),
             networks: BTreeMap::new(),
             links: vec![],
+            external_links: vec![],
             resolvers: vec![],
             search_domains: vec![],
             ports: vec![],

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::{
     ADDRESSES_MAX, AddressOrder, Answer, Data, Question, RecordKind, Resolvers, SoaZone, Zone,
     index::{ContainerEntry, NameEntry, NameTarget, NetworkIndex, Owner, ReadyReplica},
-    name::{ReverseName, parse_reverse_name},
+    name::{ReverseName, parse_reverse_name, parse_short_id},
 };
 
 /// The priority in SRV records of replicas on other nodes, if those on the client's own node (the near ones) come
@@ -37,7 +37,8 @@ pub(super) fn identify_client(zone: &Zone, address: IpAddr) -> Option<Client> {
 
 pub(super) fn answer(zone: &Zone, client: IpAddr, question: &Question, rotation: usize) -> Answer {
     let Some(client) = identify_client(zone, client) else { return Answer::UnknownClient };
-    let client_view = ClientView { zone, client, kind: question.kind, rotation };
+    let client_view =
+        ClientView { zone, client, kind: question.kind, rotation, only_network: None };
     if let Some(prefix) = question.name.strip_cluster_domain() {
         return client_view.answer_in_domain(prefix);
     }
@@ -51,10 +52,14 @@ pub(super) fn answer(zone: &Zone, client: IpAddr, question: &Question, rotation:
         Client::Container(replica) => {
             let name = question.name.as_str();
             let container = &zone.replicas[replica];
+            let links = container.service.map(|service| &zone.services[service].external_links);
+            let linked = links.and_then(|links| links.get(name));
             // In Docker Swarm `web` has one virtual address, and `tasks.web` those of the replicas, as `web` has here.
-            let answer = client_view.answer_short_name(name, container);
-            let answer = answer
-                .or_else(|| client_view.answer_short_name(name.strip_prefix("tasks.")?, container));
+            let answer = linked
+                .and_then(|target| client_view.answer_short_name(target, container))
+                .or_else(|| client_view.answer_short_name(name, container))
+                .or_else(|| client_view.answer_short_name(name.strip_prefix("tasks.")?, container))
+                .or_else(|| client_view.answer_name_on_network(name, container));
             answer.unwrap_or_else(|| forward_or_refuse(zone, container))
         }
     }
@@ -75,11 +80,14 @@ fn forward_or_refuse(zone: &Zone, client: &ContainerEntry) -> Answer {
 }
 
 /// The part of the zone that a client may resolve, for one question.
+#[derive(Clone, Copy)]
 struct ClientView<'a> {
     zone: &'a Zone,
     client: Client,
     kind: RecordKind,
     rotation: usize,
+    /// The one of the client's networks that the question names.
+    only_network: Option<NetworkIndex>,
 }
 
 /// The replicas whose addresses a name resolves to.
@@ -132,7 +140,7 @@ impl ClientView<'_> {
     }
 
     /// Resolves a name without the domain: a link of the client's service, a name in its project, an alias on its networks or
-    /// a container; otherwise another project's service on its networks, or a name that includes its project.
+    /// a container, those of its own project first; otherwise another project's service on its networks, or a name that includes its project.
     /// A name that the client may not resolve gets a negative answer,
     /// so that it is not forwarded to an upstream resolver. `None`: the name is not in the zone.
     fn answer_short_name(&self, name: &str, client: &ContainerEntry) -> Option<Answer> {
@@ -161,15 +169,9 @@ impl ClientView<'_> {
             let services = self.zone.aliases[network].get(name).into_iter().flatten();
             replica_sets.extend(services.map(|service| ReplicaSet::Alias(*service, network)));
         }
-        for replica in self.zone.containers.get(name).into_iter().flatten() {
-            exists = true;
-            if self.zone.replicas[*replica]
-                .addresses
-                .iter()
-                .any(|entry| self.shares_network(entry.0))
-            {
-                replica_sets.push(ReplicaSet::Replica(*replica));
-            }
+        exists |= self.add_containers_named(name, &mut replica_sets);
+        if replica_sets.iter().any(|set| self.project_of(*set) == &*client.project) {
+            replica_sets.retain(|set| self.project_of(*set) == &*client.project);
         }
         if replica_sets.is_empty() {
             replica_sets.extend(self.reachable_services_named(name));
@@ -185,6 +187,48 @@ impl ClientView<'_> {
                 Some(self.answer_entry(entry, SoaZone::Root))
             }
             Some(_) => Some(Answer::NxDomain(SoaZone::Root)),
+        }
+    }
+
+    /// Resolves `NAME.NETWORK`, as Docker does. Any other name under that of a network is not the cluster's.
+    fn answer_name_on_network(&self, name: &str, client: &ContainerEntry) -> Option<Answer> {
+        self.networks().find_map(|network| {
+            let prefix =
+                name.strip_suffix(&*self.zone.network_names[network])?.strip_suffix('.')?;
+            let view = Self { only_network: Some(network), ..*self };
+            view.answer_short_name(prefix, client).filter(|it| !matches!(it, Answer::NxDomain(_)))
+        })
+    }
+
+    /// Adds the containers on the client's networks that have this name or short id. Returns whether any container has it.
+    fn add_containers_named(&self, name: &str, replica_sets: &mut Vec<ReplicaSet>) -> bool {
+        let is_visible = |index: &usize| {
+            self.zone.replicas[*index].addresses.iter().any(|entry| self.shares_network(entry.0))
+        };
+        let by_id = parse_short_id(name).and_then(|id| self.zone.short_ids.get(&id)).copied();
+        replica_sets.extend(by_id.filter(is_visible).map(ReplicaSet::Member));
+
+        let namesakes = self.zone.containers.get(name).map_or(&[][..], Vec::as_slice);
+        let is_any_ready = namesakes.iter().any(|index| self.zone.replicas[*index].ready);
+        for index in namesakes.iter().copied().filter(is_visible) {
+            // Its peers may have to reach it before it can become healthy.
+            if self.zone.replicas[index].is_starting && !is_any_ready {
+                replica_sets.push(ReplicaSet::Member(index));
+            } else {
+                replica_sets.push(ReplicaSet::Replica(index));
+            }
+        }
+        by_id.is_some() || !namesakes.is_empty()
+    }
+
+    fn project_of(&self, replica_set: ReplicaSet) -> &str {
+        match replica_set {
+            ReplicaSet::Service(index) | ReplicaSet::Alias(index, _) => {
+                &self.zone.services[index].project
+            }
+            ReplicaSet::Replica(index) | ReplicaSet::Member(index) => {
+                &self.zone.replicas[index].project
+            }
         }
     }
 
@@ -414,7 +458,8 @@ impl ClientView<'_> {
             Client::Host => &[][..],
             Client::Container(index) => &self.zone.replicas[index].addresses[..],
         };
-        addresses.iter().map(|entry| entry.0)
+        let networks = addresses.iter().map(|entry| entry.0);
+        networks.filter(|network| self.only_network.is_none_or(|only| only == *network))
     }
 
     /// The record of an address; `None` if the question is for another type.

@@ -14,7 +14,7 @@ use super::{
         ContainerEntry, HostEntry, NameEntry, NameTarget, NetworkIndex, Owner, ReadyReplica,
         ServiceEntry,
     },
-    name::fits_into_dns,
+    name::{fits_into_dns, parse_short_id},
 };
 
 pub(super) fn build(inputs: &ZoneInputs) -> Zone {
@@ -27,6 +27,7 @@ pub(super) fn build(inputs: &ZoneInputs) -> Zone {
         services: vec![],
         service_indexes: BTreeMap::new(),
         network_indexes: BTreeMap::new(),
+        network_names: vec![],
         internal_networks: inputs.internal_networks.clone(),
         hosts: vec![],
         names: BTreeMap::new(),
@@ -34,6 +35,7 @@ pub(super) fn build(inputs: &ZoneInputs) -> Zone {
         aliases: vec![],
         plain_names: BTreeMap::new(),
         containers: BTreeMap::new(),
+        short_ids: BTreeMap::new(),
         address_owners: inputs
             .local_query_sources
             .iter()
@@ -82,7 +84,8 @@ impl Zone {
             let next_index = self.service_indexes.len();
             let index = *self.service_indexes.entry(key.clone()).or_insert(next_index);
             if index == next_index {
-                self.services.push(ServiceEntry::default());
+                let project = key.project.as_str().into();
+                self.services.push(ServiceEntry { project, ..ServiceEntry::default() });
                 networks.push(BTreeSet::new());
             }
             for name in names {
@@ -92,6 +95,10 @@ impl Zone {
             }
         }
         self.aliases.resize_with(self.network_indexes.len(), BTreeMap::new);
+        self.network_names.resize(self.network_indexes.len(), Box::default());
+        for (name, index) in &self.network_indexes {
+            self.network_names[*index] = name.0.to_ascii_lowercase().into();
+        }
         networks
     }
 
@@ -142,7 +149,8 @@ impl Zone {
         let networks: BTreeSet<NetworkIndex> = known.copied().collect();
         self.insert_name(&name, &networks, NameTarget::Service(self.services.len()));
         let ready = networks.into_iter().map(|network| (network, ready.clone())).collect();
-        self.services.push(ServiceEntry { ready, ..ServiceEntry::default() });
+        let project = import.key.project.as_str().into();
+        self.services.push(ServiceEntry { project, ready, ..ServiceEntry::default() });
     }
 
     fn add_aliases(&mut self, service: &Service, index: usize) {
@@ -168,6 +176,10 @@ impl Zone {
         let resolvers = service.resolvers.as_slice();
         let entry = &mut self.services[index];
         entry.links = links;
+        for (name, to) in &service.external_links {
+            let [name, to] = [name, to].map(|it| it.to_ascii_lowercase().into_boxed_str());
+            entry.external_links.insert(name, to);
+        }
         entry.resolvers = (!resolvers.is_empty()).then(|| resolvers.into());
         entry.search_domains =
             service.search_domains.iter().map(|text| DnsName::from_text(text)).collect();
@@ -222,16 +234,20 @@ impl Zone {
             if self.fqdn(&name).is_some() {
                 self.containers.entry(name.as_str().into()).or_default().push(index);
             }
+            let short_id = replica.member.short_id.as_deref().and_then(parse_short_id);
+            self.short_ids.extend(short_id.map(|id| (id, index)));
             let project = replica.key.project.as_str().into();
             let node = replica.node;
             let container_entry = ContainerEntry {
                 node,
                 name: name.into(),
+                short_id,
                 project,
                 service,
                 addresses,
                 internal_only,
                 ready,
+                is_starting: replica.starting && replica.reachable,
                 is_name_of_primary,
                 ipv6_lookups: replica.member.ipv6_lookups,
                 rank: (replica.reachable, ready, replica.member.is_up),

@@ -26,6 +26,8 @@ pub struct Zone {
     pub(super) services: Vec<ServiceEntry>,
     pub(super) service_indexes: BTreeMap<ServiceKey, usize>,
     pub(super) network_indexes: BTreeMap<NetworkName, NetworkIndex>,
+    /// The names of the networks in lower case, by their indexes.
+    pub(super) network_names: Vec<Box<str>>,
     pub(super) internal_networks: BTreeSet<NetworkName>,
     pub(super) hosts: Vec<HostEntry>,
     /// The names in the domain, without the domain. Nodes are in a map of their own, as a node and a project may have the same
@@ -37,6 +39,8 @@ pub struct Zone {
     /// The services of all projects by their names alone.
     pub(super) plain_names: BTreeMap<Box<str>, Vec<usize>>,
     pub(super) containers: BTreeMap<Box<str>, Vec<usize>>,
+    /// The containers by the beginnings of their ids.
+    pub(super) short_ids: BTreeMap<u64, usize>,
     pub(super) address_owners: BTreeMap<IpAddr, Owner>,
     pub(super) overlong_names: BTreeSet<String>,
 }
@@ -50,6 +54,7 @@ pub(super) struct ContainerEntry {
     pub(super) node: NodeId,
     /// Its name in the runtime, in lower case.
     pub(super) name: Box<str>,
+    pub(super) short_id: Option<u64>,
     pub(super) project: Box<str>,
     pub(super) service: Option<usize>,
     /// The addresses on each network.
@@ -58,6 +63,8 @@ pub(super) struct ContainerEntry {
     pub(super) internal_only: bool,
     /// Whether others find it: it is reachable, and healthy or a starting replica of a service without healthy ones.
     pub(super) ready: bool,
+    /// Whether it is reachable, and its health check has no result yet.
+    pub(super) is_starting: bool,
     /// Whether the names of its service lead only to the primary.
     pub(super) is_name_of_primary: bool,
     pub(super) ipv6_lookups: Ipv6Lookups,
@@ -72,6 +79,7 @@ pub(super) struct ContainerEntry {
 /// A service.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ServiceEntry {
+    pub(super) project: Box<str>,
     pub(super) networks: BTreeSet<NetworkIndex>,
     /// All its containers.
     pub(super) replicas: Vec<usize>,
@@ -82,6 +90,8 @@ pub(super) struct ServiceEntry {
     pub(super) ready: BTreeMap<NetworkIndex, Vec<ReadyReplica>>,
     /// The services by the names of Compose's `links`, which its own containers can resolve.
     pub(super) links: BTreeMap<Box<str>, usize>,
+    /// The names behind those of its `external_links`.
+    pub(super) external_links: BTreeMap<Box<str>, Box<str>>,
     pub(super) resolvers: Option<Arc<[IpAddr]>>,
     pub(super) search_domains: Vec<DnsName>,
 }

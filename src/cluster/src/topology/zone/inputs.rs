@@ -79,6 +79,8 @@ pub struct Service {
     pub networks: BTreeMap<NetworkName, BTreeSet<String>>,
     /// The service's links: aliases that only its own containers can resolve, and the services of its project behind them.
     pub links: Vec<(String, ServiceName)>,
+    /// Its `external_links`: aliases that only its own containers can resolve, and the names behind them.
+    pub external_links: Vec<(String, String)>,
     /// The upstream resolvers for the service's containers; the host's resolvers if empty.
     pub resolvers: Vec<IpAddr>,
     /// The search domains of the service's containers, in addition to the host's.
@@ -130,6 +132,8 @@ pub struct Replica {
 pub struct Member {
     /// Names that resolve in its project as its number does.
     pub host_names: Vec<String>,
+    /// The beginning of its id, which is its host name unless its service sets one.
+    pub short_id: Option<String>,
     /// Whether it runs.
     pub is_up: bool,
     /// Its role, if its service has a primary check.

@@ -13,7 +13,8 @@
 //! - `NODE.fizz.internal`: a node.
 //!
 //! A container may leave out `fizz.internal`, and also the project if it is its own. It also resolves the aliases on its
-//! networks, the names of containers, and the services of other projects on its networks unless the name is taken.
+//! networks, the names, host names and short ids of containers, and the services of other projects on its networks. Names of
+//! its own project come first. Each of these may be followed by the name of a network.
 //! Other names outside of `fizz.internal` are forwarded. Within `fizz.internal`, a name
 //! that exists without such a record gets NODATA, and one that does not exist NXDOMAIN (RFC 2308, 2; RFC 8020). A service
 //! without a ready replica exists.

@@ -11,6 +11,14 @@ pub const DOMAIN: &str = "fizz.internal";
 const LABEL_BYTES_MAX: usize = 63;
 const NAME_BYTES_MAX: usize = 253;
 
+/// The number of hexadecimal digits in the short id of a container.
+const SHORT_ID_DIGITS: usize = 12;
+
+/// The number in a name that has the form of a container's short id.
+pub(super) fn parse_short_id(name: &str) -> Option<u64> {
+    u64::from_str_radix(name, 16).ok().filter(|_| name.len() == SHORT_ID_DIGITS)
+}
+
 /// A name in lower case, without the final dot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DnsName(String);

@@ -100,6 +100,9 @@ impl Zone {
             if let Some(fqdn) = &container.fqdn {
                 self.names.remove(without_domain(fqdn));
             }
+            if let Some(id) = container.short_id {
+                self.short_ids.remove(&id);
+            }
             if let Some(namesakes) = self.containers.get_mut(&container.name) {
                 namesakes.retain(|other| *other != index);
                 if namesakes.is_empty() {

@@ -35,6 +35,7 @@ fn service(full: &str, networks: &[(&str, &[&str])]) -> Service {
         key: key(full),
         networks,
         links: vec![],
+        external_links: vec![],
         resolvers: vec![],
         search_domains: vec![],
         ports: vec![],
@@ -207,6 +208,40 @@ fn an_alias_resolves_only_on_its_network() {
     assert_eq!(a_records(&zone, DB_SHOP, "store"), "2.21");
     assert_eq!(a_records(&zone, DB_SHOP, "www.example.com"), "forward");
     assert_eq!(a_records(&zone, WEB_BLOG, "store"), "forward");
+}
+
+#[test]
+fn a_name_of_the_own_project_hides_the_aliases_and_containers_of_others() {
+    let mut inputs = inputs();
+    inputs.services[2] = service("web.blog", &[("blog", &[]), ("front", &["db", "store"])]);
+    inputs.replicas[3].name = "db".parse().unwrap();
+    let zone = Zone::new(&inputs);
+    assert_eq!(a_records(&zone, WEB_SHOP, "db"), "2.21");
+    assert_eq!(a_records(&zone, WEB_SHOP, "store"), "2.21");
+}
+
+#[test]
+fn the_other_names_of_docker_resolve_on_shared_networks() {
+    let mut inputs = inputs();
+    inputs.services[0].external_links = vec![("Press".into(), "blog-web-1".into())];
+    inputs.replicas[1].member.short_id = Some("00000000ab12".into());
+    inputs.replicas[1].healthy = false;
+    inputs.replicas[1].starting = true;
+    let zone = Zone::new(&inputs);
+    for (client, name, answer) in [
+        (DB_SHOP, "00000000ab12", "2.11"),
+        (DB_BLOG, "00000000ab12", "no name"),
+        (DB_SHOP, "ab12", "forward"),
+        (DB_SHOP, "shop-web-2", "2.11"),
+        (WEB_SHOP, "press", "1.32"),
+        (DB_SHOP, "press", "forward"),
+        (WEB_SHOP, "web.front", "1.12"),
+        (WEB_SHOP, "blog-web-1.front", "1.32"),
+        (WEB_SHOP, "db.front", "forward"),
+        (DB_SHOP, "web.front", "forward"),
+    ] {
+        assert_eq!(a_records(&zone, client, name), answer, "{name}");
+    }
 }
 
 #[test]

@@ -6,9 +6,9 @@
 //! | Docker with the [OCI hook](crate::containers::oci_hook) | Docker creates it at each start, and the OCI hook has it attached |
 //! | Docker without | A pause container holds it |
 
-use std::{net::Ipv4Addr, path::PathBuf};
+use std::{collections::BTreeSet, net::Ipv4Addr, path::PathBuf};
 
-use fizz_cluster::topology::RESOLVER;
+use fizz_cluster::topology::{RESOLVER, zone::DOMAIN};
 use fizz_model::{
     ContainerId, ImageId, RuntimeId,
     spec::{ContainerSpec, MountKind, NetworkMode},
@@ -262,6 +262,7 @@ fn transient_failure(reason: String) -> Failure {
 }
 
 /// Removes from a request what the mesh does in place of the engine: the other networks, published ports and links.
+/// It also keeps the engine from answering for the project's own names.
 fn keep_only_engine_networks(
     launch: &Launch,
     request: &mut CreateContainer,
@@ -287,9 +288,43 @@ fn keep_only_engine_networks(
     spec.expose.extend(ports.map(|port| format!("{}/{}", port.target, port.protocol.name())));
     // The node's DNS server resolves Compose's `links`.
     spec.links.clear();
-    spec.external_links.clear();
     request.links.clear();
+    if joined.is_empty() {
+        spec.external_links.clear();
+    } else {
+        // Docker's DNS server looks up a link's name only as its target, and asks the node's server if no container has that.
+        let names = names_in_mesh(launch).into_iter();
+        spec.external_links.extend(names.map(|name| (format!("{name}.{DOMAIN}"), name)));
+    }
     Ok(())
+}
+
+/// The names of the project's services that a container reaches on its networks in the mesh. No container of another project
+/// on an engine network may take them.
+fn names_in_mesh(launch: &Launch) -> BTreeSet<String> {
+    let (spec, extension) = (&launch.spec, &launch.extension);
+    let is_in_mesh = |key: &String| extension.mesh_attachments(spec).any(|(own, _)| own == key);
+    // With this option, Docker passes on no name without a dot, so only its own answer leads to such a service.
+    let has_ndots = dns_options(launch).iter().any(|option| option.starts_with("ndots:"));
+
+    let mut names = BTreeSet::new();
+    for service in launch.project.services.values() {
+        let attachments = || service.container.attachments();
+        if has_ndots && attachments().any(|(key, _)| extension.engine_networks.contains(key)) {
+            continue;
+        }
+        for (_, attachment) in attachments().filter(|(key, _)| is_in_mesh(key)) {
+            let links = spec.links.iter().filter(|(to, _)| *to == service.name);
+            names.insert(service.name.to_string());
+            names.extend(attachment.aliases.iter().chain(links.map(|(_, name)| name)).cloned());
+        }
+    }
+
+    // Docker refuses a link with a colon in its name.
+    names.retain(|name| {
+        !name.contains(':') && spec.external_links.iter().all(|(_, linked)| linked != name)
+    });
+    names
 }
 
 /// The options of a container's resolver.
@@ -345,6 +380,7 @@ fn join_pause_container(request: &mut CreateContainer, pause: &RuntimeId) {
     spec.dns_search.clear();
     spec.dns_options.clear();
     spec.extra_hosts.clear();
+    spec.external_links.clear();
     spec.hostname = None;
     spec.domain_name = None;
 }
