@@ -1,8 +1,8 @@
 //! Updates of the nftables table, and the kernel's notifications on which the mesh relies, in network namespaces.
 
-use std::{future::ready, net::Ipv4Addr};
+use std::{collections::BTreeMap, future::ready, net::Ipv4Addr, sync::Arc};
 
-use fizz_cluster::topology::{AddressLayout, Isolation, zone::NetworkName};
+use fizz_cluster::topology::{AddressLayout, Isolation, Redirect, zone::NetworkName};
 use fizz_model::{ClusterId, NodeId, Random};
 use fizz_network::{
     changes::{InterfaceCache, RulesetChanges},
@@ -61,7 +61,15 @@ fn random_table(random: &mut Random) -> Table {
         links: links.into_iter().collect(),
         imports: vec![],
     };
-    rules.table(&[])
+
+    let mut redirects = BTreeMap::new();
+    let mut any_address = |block| Ipv4Addr::new(10, 100, block, 2 + random.below(6) as u8);
+    for number in 0..5 {
+        let to = (number != 0).then(|| any_address(3));
+        let exempt_clients = (number == 1).then(|| any_address(1)).into_iter().collect();
+        redirects.insert(any_address(2), Redirect { to, exempt_clients });
+    }
+    rules.table(&[]).with_redirects(|_| Arc::new(redirects))
 }
 
 /// The kernel's handle of the table, which a replacement changes, and its objects with sorted elements.

@@ -28,7 +28,7 @@ pub async fn end_flows(
         |error| NetworkError::Refused { operation, error }
     };
     let disconnected = disconnect(host, destinations).await;
-    delete_conntrack_entries(host, destinations)
+    delete_conntrack_entries(host, |flow| has_destination(flow, destinations))
         .await
         .map_err(refused("delete UDP conntrack entries"))?;
     disconnected.map_err(refused("disconnect UDP sockets from a replica"))
@@ -45,10 +45,10 @@ async fn disconnect(host: &Namespace, destinations: &BTreeSet<SocketAddr>) -> io
     .map(drop)
 }
 
-/// Deletes the connection tracking entries of flows to these destinations.
-async fn delete_conntrack_entries(
+/// Deletes the connection tracking entries of the selected flows.
+pub(crate) async fn delete_conntrack_entries(
     host: &Namespace,
-    destinations: &BTreeSet<SocketAddr>,
+    is_selected: impl Fn(&[ConntrackAttribute]) -> bool,
 ) -> io::Result<()> {
     for family in [NetfilterProtoFamily::IPv4, NetfilterProtoFamily::IPv6] {
         let message = |content| NetfilterMessage::new(NetfilterHeader::new(family, 0, 0), content);
@@ -56,7 +56,7 @@ async fn delete_conntrack_entries(
         let get = vec![message(ConntrackMessage::Get(vec![]))];
         // There may be hundreds of thousands of other flows, so the responses are not collected.
         receive_all(host, NETLINK_NETFILTER, RequestKind::Dump, get, |flow| {
-            tuples.extend(original_tuple(destinations, flow));
+            tuples.extend(original_tuple(flow, &is_selected));
         })
         .await?;
         for tuple in tuples {
@@ -69,21 +69,28 @@ async fn delete_conntrack_entries(
     Ok(())
 }
 
-/// The original tuple of a connection tracking entry, by which it can be deleted. `None` if the flow has another
-/// destination. Its answers come from the destination after translation, so the reply tuple is compared.
+/// The original tuple of a connection tracking entry, by which it can be deleted. `None` if the flow is not selected.
 fn original_tuple(
-    destinations: &BTreeSet<SocketAddr>,
     flow: NetfilterMessage,
+    is_selected: impl Fn(&[ConntrackAttribute]) -> bool,
 ) -> Option<ConntrackAttribute> {
     let NetfilterMessageInner::Conntrack(ConntrackMessage::New(flow)) = flow.inner else {
         return None;
     };
+    if !is_selected(&flow) {
+        return None;
+    }
+    flow.into_iter().find(|attribute| matches!(attribute, ConntrackAttribute::CtaTupleOrig(_)))
+}
+
+/// Whether a UDP flow goes to one of these destinations. Its answers come from the destination after translation, so the reply
+/// tuple is compared.
+fn has_destination(flow: &[ConntrackAttribute], destinations: &BTreeSet<SocketAddr>) -> bool {
     let reply_source = flow.iter().find_map(|attribute| {
         let ConntrackAttribute::CtaTupleReply(tuples) = attribute else { return None };
         udp_source(tuples)
     });
-    reply_source.filter(|address| destinations.contains(address))?;
-    flow.into_iter().find(|attribute| matches!(attribute, ConntrackAttribute::CtaTupleOrig(_)))
+    reply_source.is_some_and(|address| destinations.contains(&address))
 }
 
 /// The source address and port of a tuple, if its protocol is UDP.

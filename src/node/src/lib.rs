@@ -21,6 +21,7 @@ mod engine_warnings;
 mod failed_hooks;
 mod federation;
 pub mod floating;
+mod former_addresses;
 mod gc;
 mod groups;
 pub mod health;
@@ -412,6 +413,7 @@ impl Node {
             checks: agent.checks(),
             stuck: store.last_published_status.stuck().clone(),
             ready: store.last_published_status.ready().clone(),
+            without_data: store.last_published_status.without_data().clone(),
             runtime: store.host.runtime.status().clone(),
             address_plan: store.host.address_allocator.as_ref().map(AddressAllocator::plan),
             cluster: store.cluster.view(),

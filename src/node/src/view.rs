@@ -150,6 +150,8 @@ pub struct BaseView {
     pub stuck: BTreeMap<ServiceKey, Arc<str>>,
     /// The services that are ready.
     pub ready: RedBlackTreeSetSync<ServiceKey>,
+    /// The services that are known to write no data.
+    pub without_data: RedBlackTreeSetSync<ServiceKey>,
     /// The status of the container runtime.
     pub runtime: RuntimeStatus,
     /// The address ranges of the mesh, if this node is in it.
@@ -228,7 +230,9 @@ impl BaseView {
     /// Whether another view has the same state, projects and unreachable members. Most views differ only in counters.
     #[must_use]
     pub fn has_same_topology(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.state, &other.state) && self.has_same_projects_and_reach(other)
+        Arc::ptr_eq(&self.state, &other.state)
+            && self.has_same_projects_and_reach(other)
+            && self.without_data.ptr_eq(&other.without_data)
     }
 
     /// How the topology differs from that of an `earlier` view.
@@ -272,6 +276,7 @@ impl BaseView {
             // Compared by the functions.
             state: _,
             projects: _,
+            without_data: _,
             cluster: _,
             // These change only together with others, or are read only when they are needed.
             me: _,

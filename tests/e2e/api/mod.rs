@@ -240,6 +240,7 @@ fn view(node: fizz_model::NodeId, cluster: &ClusterState) -> NodeView {
         checks: BTreeMap::new(),
         stuck: BTreeMap::new(),
         ready: Default::default(),
+        without_data: Default::default(),
         runtime: RuntimeStatus::Up,
         address_plan: None,
         cluster: None,

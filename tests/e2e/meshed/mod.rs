@@ -6,6 +6,7 @@ mod beside_docker;
 mod bridged;
 mod capture;
 pub(crate) mod deep;
+mod discovery;
 mod docker_settings;
 mod draining;
 mod first_deployment;
@@ -16,6 +17,7 @@ mod load_sharing;
 mod nat;
 mod netns_client;
 mod published_ports;
+mod resolved_once;
 mod upgrade;
 
 use std::{

@@ -198,6 +198,7 @@ pub(crate) mod tests {
             checks: BTreeMap::new(),
             stuck: BTreeMap::new(),
             ready: Default::default(),
+            without_data: Default::default(),
             runtime: RuntimeStatus::Up,
             address_plan: None,
             cluster: None,

@@ -230,6 +230,9 @@ impl ClusterState {
             change(&mut self.collections);
             self.index.update_allocation(allocation, self.is_allocated(&allocation));
             self.journal.push(Entry::Container(allocation.container));
+        } else if let RecordKey::FormerAddress(address) = *record_key {
+            change(&mut self.collections);
+            self.journal.push(Entry::FormerAddress(address));
         } else {
             change(&mut self.collections);
             self.journal.push(Entry::Other(record_key.collection()));

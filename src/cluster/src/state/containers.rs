@@ -107,7 +107,7 @@ impl ClusterState {
     }
 
     /// The IPv4 addresses that are allocated to a container, sorted. It has two while it moves to another block.
-    pub(crate) fn addresses_of(&self, id: ContainerId) -> impl Iterator<Item = Ipv4Addr> {
+    pub fn addresses_of(&self, id: ContainerId) -> impl Iterator<Item = Ipv4Addr> {
         let range = (id, Ipv4Addr::UNSPECIFIED)..=(id, Ipv4Addr::BROADCAST);
         self.index.addresses.range(range).map(|(_, address)| *address)
     }

@@ -1,7 +1,7 @@
 //! The recent changes of a state in memory. A reader that has an earlier copy of the state asks what has changed since
 //! then, and reads everything again if that is no longer known, as with the watch cache of Kubernetes.
 
-use std::{collections::BTreeSet, ptr};
+use std::{collections::BTreeSet, net::Ipv4Addr, ptr};
 
 use fizz_model::ContainerId;
 use rpds::ListSync;
@@ -20,6 +20,8 @@ pub(super) struct Journal(ListSync<Entry>);
 pub(super) enum Entry {
     /// The record or an address of a container.
     Container(ContainerId),
+    /// The record of a former address. It changes as often as containers do, so it must not count as another collection.
+    FormerAddress(Ipv4Addr),
     /// A record of another collection.
     Other(Collection),
 }
@@ -29,6 +31,8 @@ pub(super) enum Entry {
 pub struct StateChanges {
     /// The containers whose records or addresses have changed.
     pub containers: BTreeSet<ContainerId>,
+    /// The former addresses whose records have changed.
+    pub former_addresses: BTreeSet<Ipv4Addr>,
     /// The other collections that have changed.
     pub collections: BTreeSet<Collection>,
 }
@@ -54,6 +58,7 @@ impl Journal {
         for entry in self.0.iter().take(count) {
             match *entry {
                 Entry::Container(id) => changes.containers.insert(id),
+                Entry::FormerAddress(address) => changes.former_addresses.insert(address),
                 Entry::Other(collection) => changes.collections.insert(collection),
             };
         }

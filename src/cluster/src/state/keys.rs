@@ -3,7 +3,7 @@
 //!
 //! The order and the types of fields and variants never change, as in the encodings of [`super::records`].
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use fizz_model::{
     ContainerId, ContentHash, NodeId, SecretName, SecretScope, SecretVersion, SecretsLockId,
@@ -87,6 +87,7 @@ pub(super) enum RecordKeyEncoding {
     Mapping(String),
     ProviderLogin(String),
     PreviewCopy(String, u128),
+    FormerAddress(Ipv4Addr),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -157,6 +158,7 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Replicas(key) => {
                 Self::Replicas(key.project.to_string(), key.service.to_string())
             }
+            RecordKey::FormerAddress(address) => Self::FormerAddress(*address),
             RecordKey::Floating(address) => Self::Floating(*address),
             RecordKey::Claim(key) => Self::Claim(key.address, key.node.0),
             RecordKey::DnsProvider(zone) => Self::DnsProvider(zone.to_string()),
@@ -284,6 +286,7 @@ impl RecordKeyEncoding {
             }),
             Self::Turn(project, group, node) => RecordKey::Turn(turn_key(&project, &group, node)?),
             Self::Replicas(project, name) => RecordKey::Replicas(service_key(&project, &name)?),
+            Self::FormerAddress(address) => RecordKey::FormerAddress(address),
             Self::Floating(address) => RecordKey::Floating(address),
             Self::Claim(address, id) => RecordKey::Claim(ClaimKey { address, node: NodeId(id) }),
             Self::DnsProvider(zone) => RecordKey::DnsProvider(zone.parse()?),

@@ -5,8 +5,8 @@
 //! kernel's state.
 //!
 //! A [`TopologyView`] is computed from all containers. The daemon follows changes at their own cost instead: with a view of only
-//! the containers that its rules name (`TopologyInputs::local_view`), with `NetworkMembers`, and with a `ZoneCache`. A
-//! property test compares these with the full view.
+//! the containers that its rules name (`TopologyInputs::local_view`), with `NetworkMembers`, a `RedirectCache` and a
+//! `ZoneCache`. A property test compares these with the full view.
 //!
 //! WireGuard assigns an allowed IP to the peer that was configured last, without an error. Therefore no two peers may have
 //! the same prefix, not even after a partition, when two nodes may claim the same block. All nodes resolve such a conflict
@@ -31,6 +31,8 @@ mod plan;
 mod pool;
 mod primaries;
 mod peer_relays;
+mod redirect_cache;
+mod redirects;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -54,6 +56,8 @@ pub use peer_relays::peer_relays;
 pub use plan::{AddressLayout, AddressPlanError};
 pub use pool::{Backend, CanaryGroup, Pool};
 pub use primaries::Primaries;
+pub use redirect_cache::{RedirectCache, Redirects};
+pub use redirects::Redirect;
 pub use versions::{VersionBackends, is_last_of_its_version};
 pub use view::{Isolation, TopologyView, is_behind_nat, mesh_nodes};
 pub use zone_cache::ZoneCache;

@@ -145,7 +145,7 @@ impl Frame {
 }
 
 /// Whether the replicas of a service may have a role or a host name in the zone.
-fn has_own_names(spec: &ServiceSpec) -> bool {
+pub(super) fn has_own_names(spec: &ServiceSpec) -> bool {
     spec.x_fizz.primary.is_some() || spec.x_fizz.group.is_some() || spec.x_fizz.placeholders
 }
 

@@ -70,11 +70,16 @@ impl MeshController {
             applied.inputs.take().filter(|last| topology.has_same_local_view(&last.topology));
         let (table, dns_result) = match last.zip(applied.mesh.as_ref()) {
             Some((AppliedInputs { table, .. }, mesh)) => {
-                applied.firewall.apply(&table, &topology, &inner.forwarding).await?;
+                applied.firewall.apply(&table, view, &topology, &inner.forwarding).await?;
                 (table, self.apply_dns(dns, &topology, mesh).await)
             }
             None => self.apply_local_view(view, &topology, applied, dns).await?,
         };
+        if let Some(redirects) = applied.firewall.redirects() {
+            inner.redirects.send_if_modified(|current| {
+                !Arc::ptr_eq(&std::mem::replace(current, Arc::clone(redirects)), redirects)
+            });
+        }
         // If the DNS server has failed, no client is routed by DNS, so the state counts as applied.
         inner.applied.send_replace(Some(Arc::clone(&view.state)));
         dns_result?;
@@ -130,7 +135,7 @@ impl MeshController {
         }
         let (_, deferred) = view.claimed_addresses();
         let table = rules.table(&Vec::from_iter(deferred));
-        applied.firewall.apply(&table, inputs, &inner.forwarding).await?;
+        applied.firewall.apply(&table, view, inputs, &inner.forwarding).await?;
         let udp_backends = ingress::udp_backends(&pools, topology.plan());
         let ingress_result = programs.apply(
             inner.device.mtu(),

@@ -40,11 +40,13 @@ impl MeshController {
         let ingress_health = self.watch_ingress_health(view.clone(), &events, &stop);
         let ip_families = self.watch_ip_families(view.clone(), &events, &stop);
         let paths = stop.run_until_cancelled(self.watch_paths(view.clone()));
+        let flows = stop.run_until_cancelled(self.reroute_flows());
         tokio::join!(
             self.run_loop(view, &events, tasks, &activity),
             ingress_health,
             ip_families,
-            paths
+            paths,
+            flows
         );
     }
 

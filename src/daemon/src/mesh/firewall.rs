@@ -8,7 +8,8 @@ use std::{
 };
 
 use fizz_cluster::topology::{
-    NetworkMembers, Pool, PublishedPort, TopologyInputs, TopologyView, gateway,
+    NetworkMembers, Pool, PublishedPort, RedirectCache, Redirects, TopologyInputs, TopologyView,
+    gateway,
 };
 use fizz_model::{ServiceKey, spec::Protocol};
 use fizz_network::{
@@ -28,6 +29,7 @@ pub(crate) type ImportPorts = BTreeMap<ServiceKey, Option<BTreeSet<u16>>>;
 pub(super) struct FirewallTables {
     loader: TableLoader,
     members: NetworkMembers,
+    redirects: RedirectCache,
     table: Option<Table>,
     /// Whether the kernel is known to have that table: no change has failed, and no other program has changed the ruleset.
     is_intact: bool,
@@ -36,14 +38,18 @@ pub(super) struct FirewallTables {
 }
 
 impl FirewallTables {
-    /// Sets the tables, if they have changed. `rules` may lack members of their networks, which are read from `inputs`.
+    /// Sets the tables, if they have changed. `rules` may lack members of their networks and redirects, which are read from
+    /// `inputs`.
     pub(super) async fn apply(
         &mut self,
         rules: &Table,
+        view: &NodeView,
         inputs: &Arc<TopologyInputs>,
         forwarding: &Forwarding,
     ) -> Result<(), FirewallError> {
         let table = rules.with_members(|networks| self.members.of(networks, inputs));
+        let table = table
+            .with_redirects(|networks| self.redirects.of(networks, inputs, &view.without_data));
         if self.table.as_ref() == Some(&table) {
             return Ok(());
         }
@@ -62,6 +68,11 @@ impl FirewallTables {
         }
         self.check_ruleset().await;
         Ok(())
+    }
+
+    /// The redirects that were set last.
+    pub(super) fn redirects(&self) -> Option<&Redirects> {
+        self.table.as_ref().map(Table::redirects)
     }
 
     /// Whether the tables are in place, as far as is known.

@@ -23,6 +23,7 @@ mod doubtful_paths;
 mod path_mtu;
 mod port_conflicts;
 mod range;
+mod redirected_flows;
 mod teardown;
 mod underlay;
 
@@ -36,7 +37,7 @@ use fizz_alerts::TakenPort;
 use fizz_cluster::{
     gossip::Epoch,
     state::ClusterState,
-    topology::{AddressLayout, zone::AddressOrder},
+    topology::{AddressLayout, Redirects, zone::AddressOrder},
 };
 use fizz_io::{lock, tick};
 use fizz_model::{ClusterId, ContainerId, NodeId};
@@ -89,6 +90,8 @@ struct Inner {
     programs: tokio::sync::Mutex<IngressPrograms>,
     /// The replicated state that this node's network configuration matches.
     applied: watch::Sender<Option<Arc<ClusterState>>>,
+    /// The redirects that the firewall has.
+    redirects: watch::Sender<Redirects>,
     /// Whether any port is published.
     has_published_ports: watch::Sender<bool>,
     /// The state of the DNS server.
@@ -132,6 +135,7 @@ impl MeshController {
             ingress_driver: config.network.ingress,
             programs: tokio::sync::Mutex::default(),
             applied: watch::Sender::new(None),
+            redirects: watch::Sender::default(),
             has_published_ports: watch::Sender::new(false),
             dns_status: Mutex::default(),
             import_ports: watch::Sender::new(None),

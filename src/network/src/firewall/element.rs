@@ -12,8 +12,10 @@ use nix::libc::IFNAMSIZ;
 pub(super) enum Element {
     /// `ADDRESS`
     Address(IpAddr),
-    /// `ADDRESS . ADDRESS`, with the same address twice.
-    Pair(IpAddr),
+    /// `ADDRESS . ADDRESS`
+    Pair(IpAddr, IpAddr),
+    /// `ADDRESS : ADDRESS`
+    Translation(IpAddr, IpAddr),
     /// `ifname . ADDRESS`
     OnLink(String, IpAddr),
     /// `ADDRESS : verdict`, with a jump to this chain.
@@ -24,8 +26,10 @@ impl Element {
     /// The attribute that identifies it in its set.
     pub(super) fn key(&self) -> SetElementAttribute {
         let bytes = match self {
-            Self::Address(address) | Self::Jump(address, _) => octets(*address),
-            Self::Pair(address) => octets(*address).repeat(2),
+            Self::Address(address) | Self::Jump(address, _) | Self::Translation(address, _) => {
+                octets(*address)
+            }
+            Self::Pair(first, second) => [octets(*first), octets(*second)].concat(),
             Self::OnLink(link, address) => {
                 let mut name = link.clone().into_bytes();
                 name.resize(IFNAMSIZ, 0);
@@ -37,10 +41,15 @@ impl Element {
 
     /// The attribute with its value, if it is an element of a map.
     pub(super) fn value(&self) -> Option<SetElementAttribute> {
-        let Self::Jump(_, chain) = self else { return None };
-        let jump =
-            vec![VerdictAttribute::Code(Verdict::Jump), VerdictAttribute::Chain(chain.clone())];
-        Some(SetElementAttribute::Data(DataAttribute::Verdict(jump)))
+        let data = match self {
+            Self::Address(_) | Self::Pair(..) | Self::OnLink(..) => return None,
+            Self::Translation(_, to) => DataAttribute::Value(octets(*to)),
+            Self::Jump(_, chain) => DataAttribute::Verdict(vec![
+                VerdictAttribute::Code(Verdict::Jump),
+                VerdictAttribute::Chain(chain.clone()),
+            ]),
+        };
+        Some(SetElementAttribute::Data(data))
     }
 }
 
@@ -48,7 +57,8 @@ impl fmt::Display for Element {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => write!(f, "{address}"),
-            Self::Pair(address) => write!(f, "{address} . {address}"),
+            Self::Pair(first, second) => write!(f, "{first} . {second}"),
+            Self::Translation(from, to) => write!(f, "{from} : {to}"),
             Self::OnLink(link, address) => write!(f, "\"{link}\" . {address}"),
             Self::Jump(address, chain) => write!(f, "{address} : jump {chain}"),
         }

@@ -10,6 +10,7 @@ mod forwarding;
 mod host_firewalls;
 mod imports;
 mod presence;
+mod redirects;
 mod rules;
 mod table;
 mod transaction;

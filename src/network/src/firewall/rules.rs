@@ -20,6 +20,7 @@ use super::{
     bridged,
     element::Element,
     imports::{self, ImportRule},
+    redirects::{self, RedirectRules},
     table::{IP_VERSIONS, Set, Table, address_in, elements},
 };
 use crate::dns;
@@ -96,12 +97,14 @@ impl Rules {
     #[must_use]
     #[doc(hidden)]
     pub fn table(&self, deferred: &[IpAddr]) -> Table {
+        let redirects = RedirectRules::new(&self.plan, &self.any_container_link(), &self.mesh);
         let body = [
             self.source_filter(),
             self.isolation(),
-            self.filters(),
+            redirects::CHAIN.to_owned(),
+            self.filters(&redirects),
             self.dns_redirect(),
-            self.nat_chains(),
+            self.nat_chains(&redirects),
             deferral(deferred),
         ];
         let sets = IP_VERSIONS.into_iter().flat_map(|version| self.container_sets(version));
@@ -113,14 +116,11 @@ impl Rules {
     /// The sets and maps that list this node's containers, for one IP version.
     fn container_sets(&self, version: u8) -> [(String, Set); 4] {
         let address = |container: &Ipv4Addr| address_in(version, &self.plan, *container);
-        let set = |name: &str, element_type: &str, elements: BTreeSet<Element>| {
-            let element_type = element_type.replace("ADDRESS", &format!("ipv{version}_addr"));
-            (format!("{name}{version}"), Set { element_type, elements })
-        };
+        let set = |name, element_type, elements| Set::named(name, version, element_type, elements);
         let Isolation { local_containers, internal_only, .. } = &self.isolation;
         let internal = internal_only.iter().map(|it| Element::Address(address(it)));
         let links = self.links.iter().map(|(it, link)| Element::OnLink(link.clone(), address(it)));
-        let pairs = local_containers.keys().map(|it| Element::Pair(address(it)));
+        let pairs = local_containers.keys().map(|it| Element::Pair(address(it), address(it)));
         let chains = self.isolation_chains();
         let verdicts = local_containers.iter().filter_map(|(it, network_set)| {
             Some(Element::Jump(address(it), format!("isolate{}", chains.get(network_set)?)))
@@ -164,7 +164,8 @@ impl Rules {
     }
 
     /// The filter chains for forwarded packets and for packets to this node.
-    fn filters(&self) -> String {
+    fn filters(&self, redirects: &RedirectRules) -> String {
+        let redirected = &redirects.filter;
         let container_link = self.any_container_link();
         let mesh = &self.mesh;
         let v4 = self.plan.overlay();
@@ -184,7 +185,7 @@ impl Rules {
     type filter hook forward priority filter; policy accept;
     oifname != {container_link} oifname != "{mesh}" iifname != {container_link} iifname != "{mesh}" return
     ct state established,related accept
-{refuse_imports}{accept_bridged}    oifname {container_link} ct status dnat accept
+{refuse_imports}{accept_bridged}{redirected}    oifname {container_link} ct status dnat accept
     oifname {container_link} ip daddr vmap @local4
     oifname {container_link} ip6 daddr vmap @local6
     oifname {container_link} drop
@@ -275,7 +276,8 @@ impl Rules {
     /// The NAT chains: published ports, static addresses, and masquerading for containers. `nat_output` is for connections
     /// of this host, and `bridge_masquerade` for datagrams from the runtimes' own bridges. The sets `hairpin4` and
     /// `hairpin6` are for containers that connect to themselves by a published port.
-    fn nat_chains(&self) -> String {
+    fn nat_chains(&self, redirects: &RedirectRules) -> String {
+        let RedirectRules { translation, keep_source, .. } = redirects;
         let published = self.published();
         let static_addresses = self.static_addresses();
         let udp_ports = elements(self.published_udp.iter().map(ToString::to_string));
@@ -303,7 +305,7 @@ impl Rules {
             r#"{published}  set udp_ports {{ type inet_service; {udp_ports} }}
   chain prerouting {{
     type nat hook prerouting priority dstnat; policy accept;
-{static_addresses}{imports_for_others}    fib daddr type local jump ports
+{static_addresses}{imports_for_others}{translation}    fib daddr type local jump ports
   }}
   chain nat_output {{
     type nat hook output priority -100; policy accept;
@@ -315,7 +317,7 @@ impl Rules {
   }}
   chain postrouting {{
     type nat hook postrouting priority srcnat; policy accept;
-{snat_rules}    oifname {container_link} return
+{keep_source}{snat_rules}    oifname {container_link} return
     oifname {{ "{mesh}", "lo" }} return
     ip saddr {v4} udp sport @udp_ports masquerade to :{masquerade_ports}
     ip6 saddr {v6} udp sport @udp_ports masquerade to :{masquerade_ports}

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use fizz_cluster::topology::{AddressLayout, MemberSets, zone::NetworkName};
+use fizz_cluster::topology::{AddressLayout, MemberSets, Redirect, Redirects, zone::NetworkName};
 
 use super::element::Element;
 
@@ -27,6 +27,8 @@ pub struct Table {
     sets: Arc<BTreeMap<String, Set>>,
     /// The members of the networks. The sets of the first one are `net0_4` and `net0_6`.
     networks: MemberSets,
+    /// The addresses that lead to other containers, or are refused.
+    redirects: Redirects,
 }
 
 /// A set, or a map if its type has the form `KEY : VALUE`.
@@ -51,7 +53,13 @@ impl Table {
         sets: BTreeMap<String, Set>,
         networks: MemberSets,
     ) -> Self {
-        Self { plan, body: Arc::new(body), sets: Arc::new(sets), networks }
+        Self {
+            plan,
+            body: Arc::new(body),
+            sets: Arc::new(sets),
+            networks,
+            redirects: Redirects::default(),
+        }
     }
 
     /// The same table with other members in its networks. `members_of` gets the names of these.
@@ -67,7 +75,22 @@ impl Table {
             body: Arc::clone(&self.body),
             sets: Arc::clone(&self.sets),
             networks: networks.collect(),
+            redirects: Arc::clone(&self.redirects),
         }
+    }
+
+    /// The same table with other redirects. `redirects_for` gets the names of its networks.
+    #[must_use]
+    pub fn with_redirects(self, redirects_for: impl FnOnce(&[&NetworkName]) -> Redirects) -> Self {
+        let names: Vec<&NetworkName> = self.networks.keys().collect();
+        let redirects = redirects_for(&names);
+        Self { redirects, ..self }
+    }
+
+    /// Its redirects.
+    #[must_use]
+    pub const fn redirects(&self) -> &Redirects {
+        &self.redirects
     }
 
     /// The commands that replace the table as a whole.
@@ -85,6 +108,9 @@ impl Table {
         for (name, set) in self.sets.iter() {
             set.declare(name, &mut text);
         }
+        for (name, set) in redirect_sets(&self.plan, self.redirects.iter()) {
+            set.declare(&name, &mut text);
+        }
         text + &self.body + "}\n"
     }
 
@@ -99,11 +125,17 @@ impl Table {
         let mut updates = vec![];
         if self.sets != current.sets {
             for ((name, new), old) in self.sets.iter().zip(current.sets.values()) {
-                updates.push(SetUpdate {
-                    name: name.clone(),
-                    removed: old.elements.difference(&new.elements).cloned().collect(),
-                    added: new.elements.difference(&old.elements).cloned().collect(),
-                });
+                updates.push(new.update_from(name, old));
+            }
+        }
+        if self.redirects != current.redirects {
+            let [new, old] = [(self, current), (current, self)].map(|(table, other)| {
+                let all = table.redirects.iter();
+                let differing = all.filter(|(from, it)| other.redirects.get(*from) != Some(*it));
+                redirect_sets(&self.plan, differing)
+            });
+            for ((name, new), (_, old)) in new.iter().zip(&old) {
+                updates.push(new.update_from(name, old));
             }
         }
         let networks = self.networks.values().zip(current.networks.values()).enumerate();
@@ -127,11 +159,59 @@ impl Table {
 }
 
 impl Set {
+    /// The set for one version of IP, with its name. `ADDRESS` in its type stands for the addresses of that version.
+    pub(super) fn named(
+        name: &str,
+        version: u8,
+        element_type: &str,
+        elements: BTreeSet<Element>,
+    ) -> (String, Self) {
+        let element_type = element_type.replace("ADDRESS", &format!("ipv{version}_addr"));
+        (format!("{name}{version}"), Self { element_type, elements })
+    }
+
+    fn update_from(&self, name: &str, current: &Self) -> SetUpdate {
+        SetUpdate {
+            name: name.to_owned(),
+            removed: current.elements.difference(&self.elements).cloned().collect(),
+            added: self.elements.difference(&current.elements).cloned().collect(),
+        }
+    }
+
     fn declare(&self, name: &str, text: &mut String) {
         let kind = if self.element_type.contains(" : ") { "map" } else { "set" };
         let elements = elements(self.elements.iter().map(ToString::to_string));
         let _ = writeln!(text, "  {kind} {name} {{ type {}; {elements} }}", self.element_type);
     }
+}
+
+/// The sets and maps with these redirects, by their names.
+fn redirect_sets<'a>(
+    plan: &AddressLayout,
+    redirects: impl Iterator<Item = (&'a Ipv4Addr, &'a Redirect)> + Clone,
+) -> Vec<(String, Set)> {
+    let mut sets = vec![];
+    for version in IP_VERSIONS {
+        let address = |container: &Ipv4Addr| address_in(version, plan, *container);
+        let mut translations = BTreeSet::new();
+        let mut refused = BTreeSet::new();
+        let mut exempt = BTreeSet::new();
+        for (from, Redirect { to, exempt_clients }) in redirects.clone() {
+            match to {
+                Some(to) => translations.insert(Element::Translation(address(from), address(to))),
+                None => refused.insert(Element::Address(address(from))),
+            };
+            exempt
+                .extend(exempt_clients.iter().map(|it| Element::Pair(address(it), address(from))));
+        }
+
+        sets.extend([
+            Set::named("redirects", version, "ADDRESS : ADDRESS", translations),
+            Set::named("refused", version, "ADDRESS", refused),
+            Set::named("exempt", version, "ADDRESS . ADDRESS", exempt),
+        ]);
+    }
+    sets
 }
 
 /// A container's address in a version of IP.

@@ -14,7 +14,7 @@ use fizz_model::{
 
 use super::ContainerAgent;
 use crate::{
-    Activity, Effect, IngressHealth, Now, Underlay,
+    Activity, Effect, IngressHealth, Now, Underlay, former_addresses,
     host::address_allocator::{AddressAllocator, CLAIM_DELAY},
     store::Store,
 };
@@ -228,6 +228,9 @@ impl ContainerAgent {
         if address.is_none() && !allocator.has_pending_claims() {
             self.claim_block(store, now);
         }
+        if let Some(address) = address {
+            former_addresses::take(store, address, container, now);
+        }
         address
     }
 
@@ -236,6 +239,9 @@ impl ContainerAgent {
         let Some(local_container) = self.containers.get_mut(&id) else { return };
         let Some(address) = local_container.address.take() else { return };
         free_address(store, address, id, now);
+        if let Some(allocator) = &mut store.host.address_allocator {
+            allocator.note_freed(address, now.monotonic);
+        }
     }
 
     /// Restores the addresses of this node's containers from the state, after a start of the node. Returns whether

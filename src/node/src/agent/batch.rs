@@ -25,6 +25,7 @@ use super::{
 use crate::{
     Now, Placements,
     deployments::replica_requests::is_stopped_replica,
+    nature::Nature,
     placement::services::{place, place_services},
     store::{Store, reconcile_scope::BATCH_MAX, work_queue::Pass},
     versions::progress::VersionProgress,
@@ -277,6 +278,8 @@ pub(super) fn report_services(
     for service in &batch.services {
         let key = ServiceKey { project: project.clone(), service: service.clone() };
         let waits = waits_of(store, &key, holds, plan.stuck.contains_key(service));
+        let writes_data = Nature::of(store, &key).is_none_or(|nature| nature.writes_data);
+        store.last_published_status.set_writes_data(&key, writes_data);
         store.last_published_status.set_waits(key, waits);
     }
 }

@@ -4,7 +4,7 @@ use fizz_cluster::state::Change;
 use fizz_model::{ContainerId, ProjectName};
 
 use super::{ContainerAgent, addresses::release_addresses_of, job::save_completed_job_slots};
-use crate::{Now, placement::services::is_coordinator, store::Store};
+use crate::{Now, former_addresses, placement::services::is_coordinator, store::Store};
 
 impl ContainerAgent {
     /// Deletes the records of removed containers that waited for the removal of their project's networks and volumes.
@@ -30,6 +30,7 @@ impl ContainerAgent {
     pub(super) fn delete_container_record(&mut self, store: &mut Store, id: ContainerId, now: Now) {
         let subject = store.event_subject(id);
         if store.state.container(id).is_some() {
+            former_addresses::keep(store, id, now);
             store.write(Change::Container(id, None), now);
         }
         self.release_address(store, id, now);
@@ -68,6 +69,9 @@ impl ContainerAgent {
         now: Now,
     ) {
         save_completed_job_slots(store, containers, now);
+        for container in containers {
+            former_addresses::keep(store, *container, now);
+        }
         release_addresses_of(store, containers, now);
         for container in containers {
             self.delete_container_record(store, *container, now);

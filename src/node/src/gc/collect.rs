@@ -43,6 +43,10 @@ impl GarbageCollector {
             delete_expired_notifications(store, now);
             delete_expired_logins(store, now);
             delete_departed_gateways(store, now);
+            // A node may have written one before it received the removal of its service.
+            if self.timers.orphaned_addresses.has_expired(true, 0, now.monotonic) {
+                store.forget_orphaned_addresses(now);
+            }
         }
     }
 

@@ -23,6 +23,8 @@ pub(super) struct GcTimers {
     pub(super) ownerless_containers: GracePeriods<ContainerId>,
     /// For services of removed projects.
     pub(super) undeployed_services: GracePeriods<ServiceKey>,
+    /// Between two searches for former addresses of removed services, which read all of them.
+    pub(super) orphaned_addresses: GracePeriod,
     /// For offline members that keep the cluster at an older version of the replicated state's encoding.
     pub(super) absent_members: GracePeriod,
     /// For secrets that the first member in the ring does not encrypt again with the newest key.

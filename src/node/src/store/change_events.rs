@@ -26,6 +26,8 @@ pub(crate) struct ReportedState {
     data: ReportedData,
     /// The services that were last reported as ready. Snapshots of the node share the set.
     ready: RedBlackTreeSetSync<ServiceKey>,
+    /// The services that wrote no data when they were last reconciled. Snapshots share this set, too.
+    without_data: RedBlackTreeSetSync<ServiceKey>,
     /// The services that were last reported as stuck, with the reasons. They will not become ready without a user's
     /// help.
     stuck: BTreeMap<ServiceKey, Arc<str>>,
@@ -70,6 +72,7 @@ impl ReportedState {
             volumes: ReportedVolumes::from_state(state),
             data: ReportedData::from_state(state),
             ready: RedBlackTreeSetSync::new_sync(),
+            without_data: RedBlackTreeSetSync::new_sync(),
             stuck: BTreeMap::new(),
             waits: BTreeMap::new(),
         }
@@ -264,6 +267,22 @@ impl ReportedState {
         }
     }
 
+    /// Records whether a service writes data. The set stays the same allocation if that has not changed.
+    pub(crate) fn set_writes_data(&mut self, key: &ServiceKey, writes_data: bool) {
+        match (writes_data, self.without_data.contains(key)) {
+            (true, true) => {
+                self.without_data.remove_mut(key);
+            }
+            (false, false) => self.without_data.insert_mut(key.clone()),
+            (true, false) | (false, true) => {}
+        }
+    }
+
+    /// The services that are known to write no data.
+    pub(crate) fn without_data(&self) -> &RedBlackTreeSetSync<ServiceKey> {
+        &self.without_data
+    }
+
     /// Marks a service as stuck because its definition cannot be read. This emits no event.
     pub(super) fn service_unreadable(&mut self, key: &ServiceKey, reason: &Arc<str>) {
         self.waits.remove(key);
@@ -280,7 +299,9 @@ impl ReportedState {
     pub(crate) fn forget_services_of(&mut self, project: &ProjectName) {
         self.waits.retain(|key, _| key.project != *project);
         self.stuck.retain(|key, _| key.project != *project);
-        self.ready = self.ready.iter().filter(|key| key.project != *project).cloned().collect();
+        for set in [&mut self.ready, &mut self.without_data] {
+            *set = set.iter().filter(|key| key.project != *project).cloned().collect();
+        }
     }
 
     /// Whether a service was ready when it was last reconciled.

@@ -89,9 +89,21 @@ impl Store {
     /// Deletes the records of services, and reports their removal.
     pub(crate) fn delete_service_records(&mut self, keys: Vec<ServiceKey>, now: Now) {
         self.write_batch(keys.iter().map(|key| Change::Service(key.clone(), None)).collect(), now);
+        self.forget_orphaned_addresses(now);
         for key in keys {
             self.last_published_status.forget_service(&key);
+            self.last_published_status.set_writes_data(&key, true);
             self.pending_output.notify("service.removed", EventSubject::Service(key), None, None);
+        }
+    }
+
+    /// Deletes the former addresses of services that no longer exist, so that none leads to a new service of the same name.
+    pub(crate) fn forget_orphaned_addresses(&mut self, now: Now) {
+        let former = self.state.former_addresses().iter();
+        let orphaned = former.filter(|(_, it)| self.state.services().get(&it.service).is_none());
+        let orphaned: Vec<_> = orphaned.map(|(address, _)| *address).collect();
+        for address in orphaned {
+            self.write(Change::FormerAddress(address, None), now);
         }
     }
 }

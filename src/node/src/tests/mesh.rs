@@ -9,7 +9,8 @@ use std::{
 use fizz_cluster::{
     gossip::{Epoch, Key, Keyring},
     state::{
-        Change, ClusterState, ContainerRecord, IpAllocation, MeshRecord, NodeRecord, WriterId,
+        Change, ClusterState, ContainerRecord, EncodingVersion, IpAllocation, MeshRecord,
+        NodeRecord, WriterId,
     },
     swim::Config,
     topology::AddressLayout,
@@ -61,6 +62,7 @@ fn node(now: &mut Now) -> Node {
     let startup_record = NodeRecord {
         writer: WriterId(1),
         mesh: Some(mesh),
+        version: EncodingVersion::NEWEST.advertised_version("0"),
         cpus: 1,
         memory_bytes: 1 << 30,
         ..NodeRecord::without_machine_facts("here".parse().unwrap(), NodeState::Alive, WallTime(0))
@@ -178,6 +180,37 @@ fn a_replica_that_serves_over_ipv6_stays_until_its_successor_does_or_has_had_the
         let elapsed = time_until_stop(has_ipv6, detected_after);
         assert!(expected.contains(&elapsed), "{elapsed} ms instead of {expected:?}");
     }
+}
+
+#[test]
+fn a_removed_containers_address_stays_with_its_replica_until_the_service_is_deleted() {
+    let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
+    let mut node = node(&mut now);
+    node.handle(Event::RuntimeFound("docker 28".into()), now);
+    node.handle(Event::ContainersListed(vec![], BTreeMap::new()), now);
+    let former = |node: &Node| -> Vec<Ipv4Addr> {
+        node.state().former_addresses().iter().map(|(address, _)| *address).collect()
+    };
+
+    let mut addresses = vec![];
+    let mut old = None;
+    for version in 1..=3 {
+        let (new, started) = launch_version(&mut node, &format!("web:{version}"), &mut now);
+        addresses.extend(node.state().addresses_of(new));
+        node.handle(started, now);
+        if let Some(old) = old.replace(new) {
+            node.agent.delete_container_records(&mut node.store, &[old], now);
+        }
+        now.monotonic.0 += 6_000;
+        now.wall.0 += 6_000;
+    }
+    assert_ne!(addresses[0], addresses[1]);
+    assert_eq!(addresses[2], addresses[0], "the replica gets its former address again");
+    assert_eq!(BTreeSet::from_iter(former(&node)), BTreeSet::from_iter(addresses));
+
+    let web = ServiceKey { project: "blog".parse().unwrap(), service: "web".parse().unwrap() };
+    node.store.delete_service_records(vec![web], now);
+    assert!(former(&node).is_empty());
 }
 
 /// Deploys a service that is updated start-first. Returns its new container, and the event that reports its start.

@@ -17,6 +17,7 @@ mod deployment;
 mod dns;
 mod federation;
 mod floating;
+mod former_address;
 mod grant;
 mod image_check;
 mod node;
@@ -66,6 +67,7 @@ pub use fizz_model::CertificateKind;
 pub use floating::{
     AddressFrame, ClaimKey, ClaimProblem, ClaimRecord, ClaimStage, FloatingRecord, HardwareAddress,
 };
+pub use former_address::{FORMER_ADDRESSES, FormerAddressRecord};
 pub use grant::GrantRecord;
 pub use image_check::{IMAGE_UPDATES, ImageCheckRecord, KnownImage};
 pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
@@ -111,6 +113,7 @@ pub(super) use {
     dns::{DnsProviderEncoding, DnsStatusEncoding},
     federation::{GatewayEncoding, NeighbourEncoding, PairingEncoding},
     floating::{ClaimEncoding, FloatingEncoding},
+    former_address::FormerAddressEncoding,
     grant::GrantEncoding,
     image_check::ImageCheckEncoding,
     node::NodeEncoding,
@@ -208,6 +211,12 @@ macro_rules! newer_kinds {
             PreviewCopy(key: PreviewCopyKey) => PreviewCopyRecord {
                 collection: pub preview_copies as LwwMap, encoding: PreviewCopyEncoding,
                 tag: 46, since: EncodingVersion(16), in_backups: false,
+                changed: None,
+            }
+            /// Reserves the address of a removed container for its replica, or frees it.
+            FormerAddress(address: std::net::Ipv4Addr) => FormerAddressRecord {
+                collection: pub former_addresses as LwwMap, encoding: FormerAddressEncoding,
+                tag: 50, since: EncodingVersion(17), in_backups: false,
                 changed: None,
             }
             // Add a new row here.

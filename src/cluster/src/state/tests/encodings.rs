@@ -249,6 +249,7 @@ fn sample_writes() -> Vec<Write> {
     .chain([super::source_samples::with_rights(), super::source_samples::watch()])
     .chain(super::source_samples::previews())
     .chain(super::single_sign_on_samples::changes())
+    .chain([former_address()])
     .map(write)
     .collect()
 }
@@ -276,6 +277,15 @@ fn floating() -> [Change; 2] {
         Change::Floating(address, Some(Arc::new(record))),
         Change::Claim(ClaimKey { address, node: NodeId(2) }, Some(Arc::new(claim))),
     ]
+}
+
+fn former_address() -> Change {
+    let record = crate::state::FormerAddressRecord {
+        service: ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() },
+        slot: fizz_model::Slot(2),
+        node: NodeId(3),
+    };
+    Change::FormerAddress([10, 100, 0, 2].into(), Some(Arc::new(record)))
 }
 
 fn binding() -> Change {
@@ -572,6 +582,7 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "10013a820203e8070101090400",
         "10093b0767726f75703a67820203e8070101090401030101017006",
         "10033c016c820203e807010109040104050505050505050505050505050505050505050505050505050505050505050501010170060708060361406201010767726f75703a6703",
+        "11053e0a640002820203e8070101090401017001730203",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

@@ -17,12 +17,12 @@ use serde_json::{Value, json};
 use super::{NEW, node_record};
 use crate::{
     state::{
-        Change, ClusterState, ContainerRecord, DeploymentRecord, GatewayRecord, ImportEndpoint,
-        IpAllocation, WriterId,
+        Change, ClusterState, ContainerRecord, DeploymentRecord, FormerAddressRecord,
+        GatewayRecord, ImportEndpoint, IpAllocation, WriterId,
     },
     topology::{
-        AddressLayout, HttpBackends, Isolation, NetworkMembers, Pool, PublishedPort, TemplateSpecs,
-        TopologyInputs, TopologyView, ZoneCache,
+        AddressLayout, HttpBackends, Isolation, NetworkMembers, Pool, PublishedPort, RedirectCache,
+        TemplateSpecs, TopologyInputs, TopologyView, ZoneCache,
         zone::{AddressOrder, Answer, DnsName, NetworkName, Question, RecordKind, Zone},
     },
 };
@@ -171,6 +171,7 @@ impl History {
             3 => drop(Arc::make_mut(&mut self.inputs.state).collect_tombstones(&BTreeMap::new())),
             4..=6 => self.write(Change::Container(id, None)),
             7..=12 => self.change_allocation(id),
+            13..=15 => self.change_former_address(id),
             _ => self.change_container(id),
         }
     }
@@ -196,6 +197,15 @@ impl History {
         let address = if self.toss() { v4.into() } else { self.inputs.plan.v6(v4).into() };
         let value = self.toss().then(|| Arc::new(()));
         self.write(Change::IpAllocation(IpAllocation { address, container: id }, value));
+    }
+
+    fn change_former_address(&mut self, id: ContainerId) {
+        let (node, address) = self.place_of(id);
+        let (project, service, _) = SERVICES[self.random.below(SERVICES.len())];
+        let slot = Slot(1 + self.random.below(3) as u32);
+        let record = FormerAddressRecord { service: service_key(project, service), slot, node };
+        let record = (!self.is_unusual()).then(|| Arc::new(record));
+        self.write(Change::FormerAddress(address, record));
     }
 
     fn change_container(&mut self, id: ContainerId) {
@@ -276,6 +286,7 @@ fn answers(zone: &Zone, inputs: &TopologyInputs) -> BTreeMap<String, String> {
         "replicas.db",
         "shop-web-1",
         "blog-web-2",
+        "web.shared",
         "web.shop.fizz.internal",
         "1.web.shop.fizz.internal",
         "1.web.blog.fizz.internal",
@@ -334,6 +345,8 @@ fn follow(mut history: History, steps: usize) -> Shortcuts {
     let mut last = Arc::new(history.inputs.clone());
     let mut rules = LocalRules::of(&last.local_view());
     let mut members = NetworkMembers::default();
+    let mut redirects = RedirectCache::default();
+    let mut without_data = [service_key("shop", "web")].into_iter().collect();
     let mut zones = ZoneCache::new(Arc::clone(&last), order);
     let mut shortcuts = Shortcuts::default();
     for _ in 0..steps {
@@ -356,6 +369,13 @@ fn follow(mut history: History, steps: usize) -> Shortcuts {
         let sets = members.of(&networks, &inputs).into_iter();
         let sets = sets.map(|(network, set)| (network, Arc::unwrap_or_clone(set)));
         assert_eq!(full.isolation().networks, sets.collect());
+
+        if history.is_unusual() {
+            let keys = SERVICES.iter().map(|(project, service, _)| service_key(project, service));
+            without_data = keys.filter(|_| history.toss()).collect();
+        }
+        let expected = RedirectCache::default().of(&networks, &inputs, &without_data);
+        assert_eq!(redirects.of(&networks, &inputs, &without_data), expected);
 
         // The server may have no query for a while, or none between the preparation and the next change.
         zones.set_inputs(Arc::clone(&inputs));

@@ -1,6 +1,7 @@
 //! Tests of the ingress: the backends of published ports, and their shares of the connections.
 
 mod incremental;
+mod redirects;
 mod versions;
 
 use std::{
