@@ -373,7 +373,7 @@ fn without_records_of_data_a_container_starts_empty() {
 }
 
 /// The seeds of a short run of the scenario with several replicas.
-const REPLICA_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 6, 7];
+const REPLICA_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 6, 7, 18];
 
 fn run_replica_seed(
     seed: u64,

@@ -86,7 +86,8 @@ def job_keys(migration: str) -> dict:
 
 
 def is_spread(version: Version) -> bool:
-    return version.spread == "yes" and version.sharing != "shared"
+    """Without `sharing`, the file must say in this way that each replica has its own directory."""
+    return (version.spread == "yes" or version.sharing == "unset") and version.sharing != "shared"
 
 
 def database(version: Version, engine: str) -> dict:

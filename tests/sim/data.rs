@@ -196,7 +196,10 @@ impl Simulation {
                 self.counters.count("lost data restored");
                 let wall = self.machines[target].now(self.queue.now).wall;
                 self.places(target).ensure(&volume, wall).has_content = true;
-                self.volume_command(target, VolumeRequest::Restored(volume));
+                self.volume_command(
+                    target,
+                    VolumeRequest::Restored { volume, replicas: [].into() },
+                );
             } else {
                 self.counters.count("lost data reset");
                 self.data_disks().give_up(|name| name == volume);

@@ -21,6 +21,7 @@ use crate::{
 /// What a short run must cover.
 pub(crate) const REQUIRED: &[&str] = &[
     "copies installed",
+    "empty replicas refused",
     "machines replaced",
     "replicas back on their data",
     "replicas that share after a scale",
@@ -74,16 +75,21 @@ struct File {
     sharing: Option<&'static str>,
     replicas: u32,
     version: u32,
+    /// Whether it has `max_replicas_per_node: 1`.
+    is_spread: bool,
 }
 
 impl File {
     fn up(&self) -> Request {
         let extension = self.sharing.map_or(json!({}), |sharing| json!({"sharing": sharing}));
-        let db = json!({
+        let mut db = json!({
             "image": format!("db:{}", self.version), "restart": "always", "network_mode": "none",
             "volumes": [{"type": "volume", "source": "data", "target": "/data"}],
             "deploy": {"replicas": self.replicas, "update_config": {"order": "start-first"}},
         });
+        if self.is_spread {
+            db["deploy"]["placement"] = json!({"max_replicas_per_node": 1});
+        }
         let volumes = json!({"data": {"name": VOLUME, "x-fizz": extension}});
         let model = json!({"name": "shop", "services": {"db": db}, "volumes": volumes});
         Request::Deploy(Box::new(DeployRequest { model, ..DeployRequest::default() }))
@@ -106,9 +112,17 @@ impl Simulation {
             self.join(newcomer, 0);
         }
         self.advance_with_data(4 * SECOND);
-        let mut file = File { sharing, replicas: 2 + self.random.below(3) as u32, version: 1 };
+        let mut file = File {
+            sharing,
+            replicas: 2 + self.random.below(3) as u32,
+            version: 1,
+            is_spread: false,
+        };
         self.allow_sharing(1, file.replicas);
         self.replica_history().awaits_upgrade = upgrade == Upgrade::AfterDeployment;
+        if sharing.is_none() && upgrade != Upgrade::AfterDeployment {
+            self.deploy_first_directories(&mut file);
+        }
         self.command(file.up());
         self.advance_with_data(8 * SECOND);
         if upgrade == Upgrade::AfterDeployment {
@@ -126,6 +140,34 @@ impl Simulation {
             self.advance_with_data(2 * SECOND + pause);
         }
         self.expect_all_replicas(&mut file);
+    }
+
+    /// Several replicas with a new volume need a setting. Without one they share the directory of a first replica, or keep
+    /// those that they got while the file had a setting.
+    fn deploy_first_directories(&mut self, file: &mut File) {
+        let is_spread = self.random.below(3) != 0;
+        file.replicas = file.replicas.min(self.machines.len() as u32);
+        let replicas = if is_spread { file.replicas } else { 1 };
+        self.command(File { replicas, is_spread, ..*file }.up());
+        self.advance_with_data(8 * SECOND);
+    }
+
+    /// Without `x-fizz.sharing`, replicas that would start empty are refused. The operator then does without them.
+    fn accept_refusal(&mut self, file: &mut File) {
+        if file.sharing.is_some() {
+            return;
+        }
+        self.advance_with_data(SECOND);
+        let Some(index) = self.working_member(None) else { return };
+        let state = self.machines[index].run.as_ref().unwrap().view.clone();
+        let deployed = state.services().iter().next().map(|(_, service)| service.replicas);
+        if deployed.is_some_and(|replicas| replicas >= file.replicas) {
+            return;
+        }
+        self.counters.count("empty replicas refused");
+        file.replicas = deployed.unwrap_or(1);
+        self.replica_history().may_share.retain(|slot| slot.0 <= file.replicas);
+        self.command(file.up());
     }
 
     fn replica_history(&mut self) -> &mut ReplicaHistory {
@@ -182,6 +224,7 @@ impl Simulation {
         file.replicas = replicas;
         self.allow_sharing(1, replicas);
         self.service_command(ServiceVerb::Scale([("db".parse().unwrap(), replicas)].into()));
+        self.accept_refusal(file);
     }
 
     fn service_command(&mut self, verb: ServiceVerb) {
@@ -200,6 +243,7 @@ impl Simulation {
                 file.replicas = replicas;
                 file.version += 1;
                 self.command(file.up());
+                self.accept_refusal(file);
             }
             3 => {
                 self.send_request(
@@ -244,7 +288,7 @@ impl Simulation {
         }
     }
 
-    fn down_and_up(&mut self, file: &File) {
+    fn down_and_up(&mut self, file: &mut File) {
         let project = "shop".parse().unwrap();
         let down =
             DownRequest { project, services: vec![], volumes: false, images: None, grace: None };
@@ -256,6 +300,7 @@ impl Simulation {
             self.allow_sharing(1, file.replicas);
         }
         self.command(file.up());
+        self.accept_refusal(file);
     }
 
     fn uncordon_all(&mut self) {

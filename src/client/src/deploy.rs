@@ -258,16 +258,19 @@ pub async fn plan_with_files(
     if !plan.overlay {
         return Ok(plan);
     }
-    match project.project_files.attach_to(&project.model, &project.folder)? {
+    let mut plan = match project.project_files.attach_to(&project.model, &project.folder)? {
         Some(model) => {
             request.model = model;
             if let Some(proxies) = &proxies {
                 proxies.add_to_services(&mut request.model);
             }
-            request_plan(client, request).await
+            request_plan(client, request).await?
         }
-        None => Ok(plan),
-    }
+        None => plan,
+    };
+    let errors = project.project_files.unsent_errors(&project.spec, &plan);
+    plan.errors.extend(errors);
+    Ok(plan)
 }
 
 #[inline(never)]

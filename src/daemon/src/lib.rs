@@ -247,7 +247,7 @@ async fn run_quarantine(
     socket: &ApiSocket,
 ) -> Result<StopReason, DaemonError> {
     let tasks = Tasks::new(LASTING_TASKS_MAX);
-    listen_for_signals(&tasks)?;
+    listen_for_signals(&tasks, None)?;
     let doctor = Arc::new(doctor::Doctor::without_daemon(config.clone()));
     quarantine.run(config, socket, doctor, &tasks).await;
     let is_stopping = tasks.stopping().is_cancelled();
@@ -272,7 +272,7 @@ async fn run_incarnation(
         assemble(config, &data, state, clock, alerts, &tasks).await?;
     event_loop.commits.set_outage(outage);
     background.start(&services, Arc::clone(&socket.listener), pending_candidate.clone(), &tasks);
-    listen_for_signals(&tasks)?;
+    listen_for_signals(&tasks, Some(services.node.clone()))?;
     info!(
         node = %me,
         name = %config.node.name,
@@ -309,7 +309,10 @@ async fn run_incarnation(
 }
 
 /// Stops the daemon on SIGTERM and SIGINT.
-fn listen_for_signals(tasks: &Tasks) -> Result<(), std::io::Error> {
+fn listen_for_signals(
+    tasks: &Tasks,
+    node: Option<node_handle::NodeHandle>,
+) -> Result<(), std::io::Error> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hang_up = signal(SignalKind::hangup())?;
@@ -325,6 +328,9 @@ fn listen_for_signals(tasks: &Tasks) -> Result<(), std::io::Error> {
             }
         }
         info!("stopping");
+        if let Some(node) = &node {
+            data::shutdown::prevent_failovers(node).await;
+        }
         stop.cancel();
     });
     Ok(())

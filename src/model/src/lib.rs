@@ -55,7 +55,8 @@ pub use id::{
 pub use label::{PUBLIC_ADDRESS_LABEL, check_label, parse_public_addresses};
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};
 pub use local_resource::{
-    ENGINE_NETWORKS_MAX, LocalResource, copied_data_name, copies_name, earlier_copy_of, is_path,
+    ENGINE_NETWORKS_MAX, LocalResource, PathContent, copied_data_name, copies_name,
+    earlier_copy_of, is_path,
 };
 pub use login_code::{InvalidLoginCode, LoginCode};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};

@@ -15,6 +15,10 @@ const GENERIC: &str = "generic/";
 const TAKEN_NAME: &str = "taken/name/";
 const TAKEN_PORT: &str = "taken/port/";
 const FULL_DISK: &str = "disk/full";
+const PLUGIN_VOLUME: &str = "plugin-volume/";
+const MISSING_PATH: &str = "read/missing:";
+const EMPTY_PATH: &str = "read/empty:";
+const FILLED_PATH: &str = "read/filled:";
 
 /// The most networks of its container engine that a node advertises.
 pub const ENGINE_NETWORKS_MAX: usize = 256;
@@ -40,6 +44,37 @@ pub enum LocalResource<'a> {
     TakenPort(&'a str),
     /// A disk of the daemon or of the runtime is full or read-only.
     FullDisk,
+    /// A volume of a plugin whose scope is not `global`, by its name.
+    PluginVolume(&'a str),
+    /// What the node has at a host path that services only read.
+    ReadPath(PathContent, &'a str),
+}
+
+/// What a node has at a host path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathContent {
+    /// Nothing. A runtime would create an empty directory.
+    Missing,
+    /// An empty directory.
+    Empty,
+    /// A file, or a directory with entries.
+    Filled,
+}
+
+impl PathContent {
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Missing => MISSING_PATH,
+            Self::Empty => EMPTY_PATH,
+            Self::Filled => FILLED_PATH,
+        }
+    }
+
+    /// The string with which a node advertises this content of a path.
+    #[must_use]
+    pub fn at(self, path: &str) -> String {
+        LocalResource::ReadPath(self, path).to_string()
+    }
 }
 
 impl<'a> LocalResource<'a> {
@@ -54,7 +89,15 @@ impl<'a> LocalResource<'a> {
             .or_else(|| text.strip_prefix(TAKEN_NAME).map(Self::TakenName))
             .or_else(|| text.strip_prefix(TAKEN_PORT).map(Self::TakenPort))
             .or_else(|| (text == FULL_DISK).then_some(Self::FullDisk))
+            .or_else(|| text.strip_prefix(PLUGIN_VOLUME).map(Self::PluginVolume))
+            .or_else(|| Self::parse_read_path(text))
             .unwrap_or(Self::Volume(text))
+    }
+
+    fn parse_read_path(text: &'a str) -> Option<Self> {
+        [PathContent::Missing, PathContent::Empty, PathContent::Filled]
+            .into_iter()
+            .find_map(|content| Some(Self::ReadPath(content, text.strip_prefix(content.prefix())?)))
     }
 
     /// Whether it is a volume or a path.
@@ -83,6 +126,8 @@ impl fmt::Display for LocalResource<'_> {
             Self::TakenName(text) => write!(f, "{TAKEN_NAME}{text}"),
             Self::TakenPort(text) => write!(f, "{TAKEN_PORT}{text}"),
             Self::FullDisk => f.write_str(FULL_DISK),
+            Self::PluginVolume(name) => write!(f, "{PLUGIN_VOLUME}{name}"),
+            Self::ReadPath(content, path) => write!(f, "{}{path}", content.prefix()),
         }
     }
 }
@@ -153,6 +198,10 @@ mod tests {
             ("taken/name/web", LocalResource::TakenName("web")),
             ("taken/port/udp/53/*/a", LocalResource::TakenPort("udp/53/*/a")),
             ("disk/full", LocalResource::FullDisk),
+            ("plugin-volume/db", LocalResource::PluginVolume("db")),
+            ("read/missing:/a", LocalResource::ReadPath(PathContent::Missing, "/a")),
+            ("read/empty:/a", LocalResource::ReadPath(PathContent::Empty, "/a")),
+            ("read/filled:/a", LocalResource::ReadPath(PathContent::Filled, "/a")),
         ] {
             assert_eq!(LocalResource::parse(text), resource);
             assert_eq!(resource.to_string(), text);

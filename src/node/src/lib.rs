@@ -62,6 +62,7 @@ pub use cluster_images::{
     CLUSTER_IMAGES, images_to_replicate, retained_images, retained_templates,
 };
 pub use data::{
+    bindings::ReplicaDirectories,
     findings::{AnonymousMounts, DataReport, DataSurvey},
     loss::{describe_data, describe_loss, describe_outdated_copy, explain_loss, ways_out_of_loss},
     members::group_volume::GroupVolume,
@@ -107,7 +108,7 @@ pub use request::{
     },
     record::{CustomCheck, RecordCheck, RecordRequest},
     upgrade::{UpgradeRequest, UpgradeStart, UpgradeVerb},
-    volume::{VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
+    volume::{Replica, VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
 };
 pub use response::{
     DataChange, DataEffect, DataLocation, DeploymentPlan, NodeBoundService, PlacementExplanation,

@@ -230,7 +230,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
     fn lacks_image(&self, index: usize) -> bool {
         let id = self.context.node_table.entries()[index].node_info.id;
         self.context.requests.iter().any(|request| {
-            self.context.missing_image(request, index).is_some()
+            self.context.missing_image_or_files(request, index).is_some()
                 && request.has_slots()
                 && !request.containers.iter().any(|it| it.node == id && it.is_up_to_date())
         })

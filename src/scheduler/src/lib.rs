@@ -3,15 +3,18 @@
 //! Rendezvous hashing (Thaler, Ravishankar, 1998): each node has a score for each key, and the highest wins. When a
 //! node is removed, only its own replicas move.
 
+mod affinities;
 mod bindings;
 mod bound_data;
 mod hash;
 mod rejection;
 mod place;
+mod read_paths;
 mod rebalance;
 mod rules;
 mod node_loads;
 mod node_info;
+mod missing_files;
 mod mounted_data;
 mod node_capacity;
 mod allocations;
@@ -36,6 +39,7 @@ pub use local_resources::{data_mounts, is_image, local_image_key, paths as data_
 pub use mounted_data::{MountedData, mounted_data};
 pub use node_info::{NodeInfo, NodeTable, RuntimeAvailability, Schedulability};
 pub use place::{NodeExplanation, explain, place};
+pub use read_paths::{paths_read_by, paths_written_in};
 pub use rebalance::{Move, rebalance};
 pub use rejection::Rejection;
 pub use request::{

@@ -32,7 +32,7 @@ pub fn local_image_key(id: &ImageId) -> Option<String> {
 /// The resource as text for users: `volume shop_data`.
 pub(super) fn describe(resource: &str) -> String {
     match LocalResource::parse(resource) {
-        LocalResource::Volume(name) => format!("volume {name}"),
+        LocalResource::Volume(name) | LocalResource::PluginVolume(name) => format!("volume {name}"),
         LocalResource::Path(path) => format!("data {path}"),
         LocalResource::Image(_) => "built image".to_owned(),
         LocalResource::Device(_)
@@ -40,6 +40,7 @@ pub(super) fn describe(resource: &str) -> String {
         | LocalResource::Generic(_)
         | LocalResource::TakenName(_)
         | LocalResource::TakenPort(_)
+        | LocalResource::ReadPath(..)
         | LocalResource::FullDisk => resource.to_owned(),
     }
 }
@@ -95,4 +96,21 @@ pub fn data_mounts<'a>(
         Some((lexical::clean(path), !mount.read_only))
     });
     paths.filter(|(path, _)| may_have_data(path))
+}
+
+/// The volumes of a service that a plugin may keep on one node, as nodes advertise them. Only a node that has such a volume
+/// knows its driver's scope, and the file does not name the driver of an external one.
+pub(super) fn plugin_volumes(spec: &ServiceSpec, project: &ProjectSpec) -> Vec<String> {
+    let mut volumes = BTreeSet::new();
+    for mount in &spec.container.mounts {
+        if let MountKind::Volume { name: Some(key), .. } = &mount.kind
+            && let Some(volume) = project.volumes.get(key)
+            && (volume.external || volume.has_plugin())
+            && !volume.x_fizz.disposable
+            && !spec.x_fizz.is_disposable(&mount.target)
+        {
+            volumes.insert(LocalResource::PluginVolume(&volume.name).to_string());
+        }
+    }
+    volumes.into_iter().collect()
 }

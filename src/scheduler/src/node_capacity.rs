@@ -174,23 +174,28 @@ impl<'a> PlacementContext<'a> {
             (!self.is_schedulable(index))
                 .then_some(Rejection::Unschedulable(node.node_info.schedulability)),
         );
-        rejections.extend(self.missing_image(request, index));
+        rejections.extend(self.missing_image_or_files(request, index));
         rejections.extend(self.missing_data(request, index));
         rejections
     }
 
     /// Whether a node has the image and the data of a service, or no node has them.
     pub(super) fn has_image_and_data(&self, request: &PlacementRequest<'a>, index: usize) -> bool {
-        self.missing_image(request, index).is_none() && self.missing_data(request, index).is_none()
+        self.missing_image_or_files(request, index).is_none()
+            && self.missing_data(request, index).is_none()
     }
 
-    /// A service's locally built image, if only other nodes have it.
-    pub(super) fn missing_image(
+    /// A service's locally built image or the files that it reads, if only other nodes have them. A container that is up to
+    /// date needs neither, so it stays.
+    pub(super) fn missing_image_or_files(
         &self,
         request: &PlacementRequest<'a>,
         index: usize,
     ) -> Option<Rejection> {
-        self.missing_resource(request.rules.image()?, index, |_| true)
+        let image = request.rules.image();
+        image
+            .and_then(|image| self.missing_resource(image, index, |_| true))
+            .or_else(|| self.missing_files(request, index))
     }
 
     /// A service's volume or bind-mounted host path, if only other nodes have it. A global service has its own data on
@@ -201,7 +206,7 @@ impl<'a> PlacementContext<'a> {
         index: usize,
     ) -> Option<Rejection> {
         let rules = request.rules;
-        if !rules.has_local_data() || (!self.colocated && request.count == Count::OnePerNode) {
+        if !self.colocated && request.count == Count::OnePerNode {
             return None;
         }
         // A replica with a directory of its own creates it, and its scratch data. It cannot create an external volume.
@@ -211,7 +216,7 @@ impl<'a> PlacementContext<'a> {
                 || (!exclusive.is_empty() && rules.is_disposable(resource)))
                 && !rules.external_volumes.contains(resource)
         };
-        let needed = rules.local_volumes_and_paths();
+        let needed = rules.local_volumes_and_paths().chain(&rules.plugin_volumes);
         needed.filter(|resource| !is_created(resource)).find_map(|resource| {
             self.missing_resource(resource, index, |node| {
                 rules.waits_for(resource, node.schedulability)

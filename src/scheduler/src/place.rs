@@ -324,7 +324,7 @@ fn global_status<'a>(
         return GlobalStatus::Excluded;
     }
     let capacity = context.capacity(index);
-    let missing_image = context.missing_image(request, index);
+    let missing_image = context.missing_image_or_files(request, index);
     let containers_on_node =
         || request.containers.iter().filter(|container| container.node == node_info.id);
     let mut may_stay = containers_on_node()
@@ -334,7 +334,9 @@ fn global_status<'a>(
     }
     if let Some(missing_image) = missing_image {
         let was_started = containers_on_node().any(|container| container.is_created());
-        return if was_started {
+        // A person can provide the files, so the replica is reported as missing.
+        let lacks_files = matches!(missing_image, Rejection::MissingFiles { .. });
+        return if was_started || (lacks_files && is_schedulable) {
             GlobalStatus::Unplaced(missing_image)
         } else {
             GlobalStatus::Excluded

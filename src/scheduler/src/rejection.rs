@@ -53,6 +53,15 @@ pub enum Rejection {
         /// The names of the nodes that have it, and whether these accept containers.
         nodes: Vec<(String, Schedulability)>,
     },
+    /// The node has no files at a host path that the service reads.
+    MissingFiles {
+        /// The path.
+        path: String,
+        /// The names of some nodes that have files there, and whether these accept containers.
+        nodes: Vec<(String, Schedulability)>,
+        /// Whether these nodes have said so. Otherwise they have not looked yet.
+        is_certain: bool,
+    },
     /// The node's volume or path belongs to another replica of the service.
     OtherReplicasData {
         /// The volume's name, or the host path.
@@ -120,6 +129,12 @@ impl Rejection {
             Self::MissingResource { nodes, .. } => nodes
                 .iter()
                 .any(|(_, schedulability)| *schedulability == Schedulability::Unreachable),
+            Self::MissingFiles { nodes, is_certain: true, .. } => nodes
+                .iter()
+                .any(|(_, schedulability)| *schedulability == Schedulability::Unreachable),
+            Self::MissingFiles { nodes, is_certain: false, .. } => {
+                nodes.iter().any(|(_, schedulability)| *schedulability != Schedulability::Dead)
+            }
             Self::Colocated(_, rejection) => rejection.is_temporary(),
             Self::Runtime(_)
             | Self::Platform { .. }
@@ -155,6 +170,7 @@ impl Rejection {
             | Self::Label { .. }
             | Self::Constraint { .. }
             | Self::MissingResource { .. }
+            | Self::MissingFiles { .. }
             | Self::OtherReplicasData { .. }
             | Self::PerNodeMax { .. }
             | Self::Cpus { .. }
@@ -198,6 +214,12 @@ impl fmt::Display for Rejection {
                 }
                 let resource = local_resources::describe(resource);
                 write!(f, "its {resource} is on {}", nodes_text(nodes))
+            }
+            Self::MissingFiles { path, nodes, is_certain: true } => {
+                write!(f, "it has no files at {path}; copy them from {}", nodes_text(nodes))
+            }
+            Self::MissingFiles { path, nodes, is_certain: false } => {
+                write!(f, "it has no files at {path}, and they may be on {}", nodes_text(nodes))
             }
             Self::OtherReplicasData { resource } => {
                 write!(f, "its {} belongs to another replica", local_resources::describe(resource))

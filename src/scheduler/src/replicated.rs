@@ -184,9 +184,10 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             && self.context.missing_data(self.request, index).is_some()
     }
 
-    /// Whether the container must be created and its image is missing on the node.
+    /// Whether the container must be created, and the node lacks its image or the files that it reads.
     fn lacks_image(&self, container: &ExistingContainer, index: usize) -> bool {
-        !container.is_up_to_date() && self.context.missing_image(self.request, index).is_some()
+        !container.is_up_to_date()
+            && self.context.missing_image_or_files(self.request, index).is_some()
     }
 
     /// Whether a node accepts new containers, meets the service's rules, and has its image and data.

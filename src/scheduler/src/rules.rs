@@ -15,11 +15,15 @@ use fizz_model::{
 };
 
 use super::{
+    affinities::colocated_with,
     bindings::ReplicaBindings,
     devices::DeviceClaim,
     local_resources,
     mounted_data::mounted_data,
-    node_info::{NodeEntry, NodeInfo, RuntimeAvailability, Schedulability, architecture},
+    node_info::{
+        NodeEntry, NodeInfo, NodeTable, RuntimeAvailability, Schedulability, architecture,
+    },
+    read_paths::{ReadPath, paths_written_in},
     rejection::Rejection,
     usage::{HostPort, ResourceClaim},
 };
@@ -58,6 +62,10 @@ pub struct PlacementRules {
     pub(super) bindings: ReplicaBindings,
     /// The paths of bind mounts with the service's data.
     paths: Vec<String>,
+    /// The paths of bind mounts that no service of the project writes to.
+    pub(super) read_paths: Vec<ReadPath>,
+    /// The volumes that a plugin may keep on one node, as nodes advertise them.
+    pub(super) plugin_volumes: Vec<String>,
     /// Those of its volumes and paths that have scratch data.
     disposable: Vec<String>,
     /// The service's locally built image, as nodes advertise it.
@@ -83,8 +91,10 @@ pub struct ServiceRelations {
     avoided_by: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
     /// The services of each group.
     groups: BTreeMap<GroupName, BTreeSet<ServiceName>>,
-    /// The host paths that any of the services writes to.
+    /// The host paths that any of the services writes to, except global ones.
     written_paths: BTreeSet<String>,
+    /// The same with those of global services.
+    all_written_paths: BTreeSet<String>,
 }
 
 impl ServiceRelations {
@@ -93,6 +103,7 @@ impl ServiceRelations {
     pub fn from_project(project: &ProjectSpec) -> Self {
         let mut relations = Self {
             written_paths: local_resources::written_paths(project),
+            all_written_paths: paths_written_in(project),
             groups: project.groups(),
             ..Self::default()
         };
@@ -165,6 +176,8 @@ impl PlacementRules {
             shares_volume: !volumes_with(VolumeSharing::Shared, spec, project).is_empty(),
             bindings: ReplicaBindings::default(),
             paths: local_resources::paths_among(&relations.written_paths, spec, project),
+            read_paths: ReadPath::all_of(spec, project, &relations.all_written_paths),
+            plugin_volumes: local_resources::plugin_volumes(spec, project),
             disposable: mounted_data(&spec.container, &spec.x_fizz, project)
                 .filter(|data| data.is_disposable)
                 .map(|data| data.name)
@@ -286,10 +299,47 @@ impl PlacementRules {
         self.volumes.iter().chain(&self.external_volumes).chain(&self.paths)
     }
 
-    /// Whether any local volume or path binds the service to a node.
+    /// Whether any local volume or path binds the service, or one of its replicas, to a node.
     #[must_use]
     pub fn has_local_data(&self) -> bool {
-        self.local_volumes_and_paths().next().is_some() || !self.replica_volumes.is_empty()
+        self.local_volumes_and_paths().next().is_some()
+            || !self.replica_volumes.is_empty()
+            || !self.bindings.bound.is_empty()
+    }
+
+    /// The volumes that a plugin may keep on one node, as nodes advertise them.
+    #[must_use]
+    pub fn plugin_volumes(&self) -> &[String] {
+        &self.plugin_volumes
+    }
+
+    /// Whether any of these advertised strings is about a path that the service reads.
+    #[must_use]
+    pub fn reads_any_of(&self, resources: &BTreeSet<String>) -> bool {
+        self.read_paths.iter().any(|path| path.is_among(resources))
+    }
+
+    /// Whether a node advertises that it has no files at a path that the service reads.
+    #[must_use]
+    pub fn lacks_files_on(&self, node: &NodeInfo) -> bool {
+        self.read_paths.iter().any(|path| path.rules_out(node))
+    }
+
+    /// Whether the rules keep so many replicas from all running on one node.
+    #[must_use]
+    pub fn keeps_apart(&self, replicas: u32) -> bool {
+        self.per_node_max.is_some_and(|max| max < replicas)
+            || !self.group_services.is_empty()
+            || !self.resource_claim.ports.is_empty()
+    }
+
+    /// Whether more than one node meets the rules that do not depend on its containers.
+    #[must_use]
+    pub fn allows_several_of(&self, nodes: &NodeTable) -> bool {
+        let is_passing = |violation| {
+            matches!(violation, RuleViolation::Runtime(RuntimeAvailability::Unavailable))
+        };
+        nodes.entries().iter().filter(|node| self.allow(node, is_passing)).nth(1).is_some()
     }
 
     /// Whether the service's containers write to a local volume.
@@ -484,48 +534,6 @@ pub fn placement_order<'a>(
         }
     }
     order
-}
-
-/// The services that a service must run on the same node with. In a cycle of affinities, all services follow the first
-/// by name, as otherwise each would wait for the next.
-fn colocated_with(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<ServiceName> {
-    let affinities = affinities_of(name, project);
-    if affinities.is_empty() {
-        return affinities;
-    }
-    let reachable = reachable_from(name, project);
-    let cycle: BTreeSet<ServiceName> = reachable
-        .into_iter()
-        .filter(|service| reachable_from(service, project).contains(name))
-        .collect();
-    let mut colocated: BTreeSet<_> =
-        affinities.into_iter().filter(|service| !cycle.contains(service)).collect();
-    colocated.extend(cycle.first().filter(|service| *service != name).cloned());
-    colocated
-}
-
-/// The services that one or more affinities lead to.
-fn reachable_from(start: &ServiceName, project: &ProjectSpec) -> BTreeSet<ServiceName> {
-    let mut visited = BTreeSet::new();
-    let mut stack = vec![start.clone()];
-    while let Some(current) = stack.pop() {
-        for service in affinities_of(&current, project) {
-            if visited.insert(service.clone()) {
-                stack.push(service);
-            }
-        }
-    }
-    visited
-}
-
-fn affinities_of(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<ServiceName> {
-    let spec = project.services.get(name);
-    let affinities = spec.into_iter().flat_map(|service| &service.x_fizz.affinities);
-    affinities
-        .filter(|affinity| affinity.is_near)
-        .map(|affinity| affinity.service.clone())
-        .filter(|service| project.services.contains_key(service))
-        .collect()
 }
 
 /// Billionths of a core in a thousandth.

@@ -165,6 +165,9 @@ pub struct Plan {
     /// What happens to data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<super::DataChange>,
+    /// In a dry run: the host paths that services begin to read, and at which no node is known to have files.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_paths: Vec<String>,
     /// The HTTP routes that become reachable, or whose access restrictions change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<super::HttpRoute>,

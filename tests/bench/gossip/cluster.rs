@@ -46,7 +46,7 @@ pub(crate) enum Delivery {
     /// A commit is complete.
     Committed,
     /// An event of a node's container runtime.
-    RuntimeEvent(Event),
+    RuntimeEvent(Box<Event>),
     /// A message of a stream.
     Stream(StreamMessage),
 }
@@ -281,7 +281,11 @@ impl Cluster {
         } else if let Some(machine) = self.machines[node].as_mut() {
             let wall = self.network.clocks(WALL_CLOCK_START).wall;
             if let Some(event) = runtime::apply(&mut machine.containers, effect, wall) {
-                self.network.set_timer(node, Delivery::RuntimeEvent(event), OPERATION_TIME);
+                self.network.set_timer(
+                    node,
+                    Delivery::RuntimeEvent(Box::new(event)),
+                    OPERATION_TIME,
+                );
             }
         }
     }
@@ -366,7 +370,7 @@ impl VirtualCluster for Cluster {
             NetworkEvent::Packet { from, to, packet } => match packet {
                 Delivery::Datagram(bytes) => self.handle(to, Event::Datagram(address(from), bytes)),
                 Delivery::Committed => self.finish_commit(to),
-                Delivery::RuntimeEvent(event) => self.handle(to, event),
+                Delivery::RuntimeEvent(event) => self.handle(to, *event),
                 Delivery::Stream(message) => stream::receive(self, from, to, message),
             },
         }

@@ -215,14 +215,16 @@ fn a_volume_of_compose_is_used_where_it_is_and_waited_for_when_its_node_is_remov
 }
 
 #[test]
-fn a_replica_stays_with_its_anonymous_volume_unless_its_node_dies() {
+fn a_replica_stays_with_its_anonymous_volume_until_a_person_gives_it_up() {
     let lab = Lab::start(2);
-    lab.write("db", "/d", "");
+    // Without clients, db would also wait for its node because it must not run twice.
+    let db = format!("{{{SERVICE}, volumes: [/d], ports: ['5432:5432']}}");
+    fs::write(&lab.file.0, format!("name: shop\nservices:\n  db: {db}\n")).unwrap();
     lab.expect(
         "a",
         "up --wait",
         true,
-        &["! anonymous volume at /d   db starts without it if its node dies"],
+        &["! anonymous volume at /d   ties db to its node once it has data"],
     );
     let node = lab.node_of_db(&["a", "b"]);
     let other = if node == "a" { "b" } else { "a" };
@@ -244,7 +246,22 @@ fn a_replica_stays_with_its_anonymous_volume_unless_its_node_dies() {
     lab.nodes.shell(node, "docker ps -q -f label=fizz.service=db | xargs docker rm -f");
     assert_eq!(lab.content(lab.node_of_db(&["a", "b"])), "precious");
 
-    lab.nodes.lab("kill", &[node]);
+    let wait_for_node = || {
+        lab.nodes.lab("kill", &[node]);
+        lab.wait_for_output(
+            other,
+            "explain db",
+            &format!("/d of db has data on {node}, and can't move"),
+        );
+        assert!(lab.nodes.running_containers(other, "db").is_empty());
+    };
+    wait_for_node();
+    lab.nodes.lab("start", &[node]);
+    assert_eq!(lab.content(lab.node_of_db(&["a", "b"])), "precious");
+    lab.nodes.wait_for_members(other, &[("a", "alive"), ("b", "alive")]);
+
+    wait_for_node();
+    lab.expect(other, "up -d --yes --renew-anon-volumes --no-deps db", true, &[]);
     assert_eq!(lab.content(lab.node_of_db(&[other])), "empty");
     lab.expect(
         other,
@@ -257,7 +274,13 @@ fn a_replica_stays_with_its_anonymous_volume_unless_its_node_dies() {
     lab.fill(other, &[other]);
     lab.expect(other, "up --wait --force-recreate", true, &[]);
     assert_eq!(lab.content(lab.node_of_db(&[other])), "precious");
-    lab.expect(other, "down -v", true, &["- anonymous volume at /d"]);
+    // The first container is still on the dead node, which the exit status tells.
+    lab.expect(
+        other,
+        "down -v",
+        false,
+        &["- anonymous volume at /d", "when the node is back online"],
+    );
     assert_eq!(lab.nodes.shell(other, "docker volume ls -q").trim(), "");
 }
 
@@ -415,7 +438,7 @@ mod deep {
     }
 
     #[test]
-    fn a_removed_standby_copy_is_made_again_and_down_says_that_it_deletes_it() {
+    fn a_removed_standby_copy_is_made_again_and_only_down_with_volumes_deletes_it() {
         let lab = Lab::start(2);
         lab.write("db", "'data:/d'", "data: {x-fizz: {standby: {every: 1h}}}");
         lab.expect("a", "up --wait", true, &[]);
@@ -440,7 +463,11 @@ mod deep {
         lab.expect(owner, "volume rm shop_data.fizz-copy", true, &[&line]);
         lab.nodes.wait_until("there is a new copy", has_copy);
         lab.wait_for_output(owner, "volume ls", &listed_copy);
-        lab.expect(owner, "down", true, &[&line]);
+        let (is_success, output) = lab.try_run(owner, "down");
+        assert!(is_success && !output.contains("will be deleted"), "{output}");
+        lab.wait_for_output(owner, "volume ls", "outdated");
+        assert!(has_copy());
+        lab.expect(owner, "down -v", true, &[&line]);
         lab.nodes.wait_until("the copy is deleted", || !has_copy());
     }
 }

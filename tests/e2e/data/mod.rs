@@ -9,5 +9,6 @@ mod primary;
 mod pruning;
 pub(crate) mod standby;
 mod stateful_services;
+mod ties;
 mod undo;
 pub(crate) mod volume_moves;

@@ -1,6 +1,9 @@
 //! Standby copies of a SQLite database under writes.
 
+use std::process::Command;
+
 use super::volume_moves::Shop;
+use crate::monitoring::status;
 
 mod smoke {
     use super::*;
@@ -33,6 +36,28 @@ mod smoke {
         assert_eq!(lost_writes(&shop, &second), None);
         assert!(!nodes.run(&second, &["volume", "ls"]).contains("writes are lost"));
     }
+}
+
+#[test]
+fn a_reboot_loses_no_row_although_the_copy_is_old() {
+    let shop = Shop::start(3, "{x-fizz: {standby: {every: 1h}}}", "", "");
+    let nodes = &shop.nodes;
+    nodes.wait_until("a copy is ready", || ready_copy(&shop, "a").is_some());
+    shop.expect_writes_on("a");
+
+    // systemd stops the daemon before the machine goes down.
+    let daemon = nodes.lab_status("a")["daemon"].to_string();
+    assert!(Command::new("kill").args(["-TERM", &daemon]).status().unwrap().success());
+    nodes.wait_until("the daemon has stopped", || nodes.lab_status("a")["daemon"].is_null());
+    nodes.lab("kill", &["a"]);
+    nodes.wait_until("the service waits for its node", || {
+        status(nodes, "b").1.contains("so it takes over only if you")
+    });
+
+    nodes.lab("start", &["a"]);
+    shop.expect_writes_on("a");
+    shop.expect_no_lost_row();
+    nodes.wait_until("a new copy is ready", || ready_copy(&shop, "a").is_some());
 }
 
 mod deep {

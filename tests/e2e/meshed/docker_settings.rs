@@ -231,6 +231,18 @@ volumes: {data: {}}
     let other = if nodes.running_containers("a", "db").is_empty() { "a" } else { "b" };
     let error = nodes.expect_error("a", &["volume", "mv", "shop_data", other]);
     assert!(error.contains("100000:100000 on b") && error.contains("userns-remap"), "{error}");
+
+    let owner = if other == "a" { "b" } else { "a" };
+    let folder = TempFile::new("backups");
+    fs::create_dir_all(&folder.0).unwrap();
+    let [repository, password] = ["repo", "password"].map(|name| format!("{}/{name}", folder.0));
+    fs::write(&password, "word").unwrap();
+    let access = ["--repo", &repository, "--password-file", &password, "--node"];
+    nodes.run("a", &[&["volume", "backup", "shop_data"], &access[..], &[owner]].concat());
+    let restore = ["volume", "restore", "shop_copy", "--from", "shop_data"];
+    let error = nodes.expect_error("a", &[&restore[..], &access[..], &[other]].concat());
+    assert!(error.contains("100000:100000") && error.contains("for the backup"), "{error}");
+    fs::remove_dir_all(&folder.0).unwrap();
 }
 
 /// These need Docker 28.2 or later, so only the suite `hook` runs them.

@@ -17,12 +17,12 @@ def down(shop: Installation) -> None:
     copies = standby_volumes(shop)
     shop.plan_outage()
     with shop.exposed():
-        result = shop.fizz.must("down")
+        shop.fizz.must("down", "--yes")
     if not shop.has_fault and (servers := shop.servers.all()):
         raise Violation(5, f"`fizz down` succeeded, but these servers still run: {servers}")
     is_copy_gone = lambda: not all(shop.cluster.has_volume(node, name) for name, node in copies)
-    if not shop.has_fault and "Data:" not in result.text and shop.judge.wait(is_copy_gone, CLEANUP_SECONDS):
-        raise Violation(1, f"`fizz down` removed the standby copy {copies}, and listed no data")
+    if not shop.has_fault and copies and shop.judge.wait(is_copy_gone, CLEANUP_SECONDS):
+        raise Violation(1, f"`fizz down` removed the standby copy {copies}")
     shop.deploy(shop.version)
     shop.expect_version()
 

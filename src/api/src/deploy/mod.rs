@@ -17,6 +17,7 @@ mod existing_volumes;
 mod explanation;
 mod generated_secrets;
 mod http_checks;
+mod missing_paths;
 pub(crate) mod moving_in;
 mod engine_inventory;
 mod networks;
@@ -116,7 +117,12 @@ impl Deployment<'_> {
             }
         }
         explanation.add_errors(losses);
-        Ok(explanation.into_response(&app.backend.view(), planned, event))
+
+        let mut response = explanation.into_response(&app.backend.view(), planned, event);
+        if let Some(spec) = admitted.spec().filter(|_| admitted.request().dry_run) {
+            response.plan.missing_paths = missing_paths::find(app, spec).await;
+        }
+        Ok(response)
     }
 
     /// Answers a dry run that has violations. It gets none of the checks that need an [`Admitted`], and no changes of

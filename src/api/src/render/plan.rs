@@ -29,6 +29,7 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
         errors: planned.errors.into_iter().map(plan_error).collect(),
         unplaced: planned.unplaced.into_iter().map(plan_error).collect(),
         warnings: planned.warnings.into_iter().map(plan_error).collect(),
+        missing_paths: vec![],
         routes: vec![],
         dns_records: vec![],
         imports: planned.imports.into_iter().map(import_plan).collect(),

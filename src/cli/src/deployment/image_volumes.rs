@@ -59,8 +59,8 @@ async fn warn_of_each(
                 || is_used_by(deadline, invocation, project, volume).await?
             {
                 invocation.output.warn(&format!(
-                    "the image of {} keeps {target} in an anonymous volume, and the service starts without that data \
-                     if its node dies; if the data matters, mount a named volume there",
+                    "the image of {} keeps {target} in an anonymous volume, which ties the service to its node once it \
+                     has data; mount a named volume there, or add `x-fizz: {{disposable: true}}` to the service",
                     spec.name
                 ));
             }

@@ -162,40 +162,20 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Data that stays without a service has no standby copies, and gets no more backups.
+    /// Data that stays without a service keeps its standby copies, but gets no more backups.
     fn note_lost_protection(&mut self) {
-        for volume in self.named_volumes() {
-            if !self.loses_all_users(origin(volume)) {
+        // A copy has a line of its own, unless its node could not be asked.
+        for volume in self.named_volumes().filter(|volume| Role::of(volume) == Role::Data) {
+            if !self.is_deleted(&volume.name) {
                 continue;
             }
-            let is_origin_in = |state| {
-                let mut records = self.inventory.recorded.iter();
-                records.any(|data| data.name == origin(volume) && data.state == state)
-            };
-            let lines = match Role::of(volume) {
-                // The nodes keep the copies of lost data.
-                Role::Data if is_origin_in(DataState::Lost) && !self.is_deleted(&volume.name) => {
-                    vec![]
-                }
-                Role::Data => deletions::given_up_copies(volume),
-                Role::StandbyCopy(name) if is_origin_in(DataState::Unreachable) => {
-                    let message = format!(
-                        "will be deleted from {} once the node that has {name} is back",
-                        volume.node_name
-                    );
-                    Vec::from_iter(
-                        (!self.is_deleted(&volume.name))
-                            .then(|| deletions::deletion(&volume.name, message)),
-                    )
-                }
-                Role::StandbyCopy(_) | Role::EarlierData(_) => vec![],
-            };
-            for line in lines {
+            for line in deletions::given_up_copies(volume) {
                 if !self.plan.data.contains(&line) {
                     self.plan.data.push(line);
                 }
             }
         }
+
         let backed_up = self.inventory.recorded.iter().filter(|data| data.last_backup_ms.is_some());
         for data in backed_up {
             if self.loses_all_users(&data.name) && !self.is_deleted(&data.name) {
@@ -438,7 +418,7 @@ mod tests {
         ];
         assert_eq!(data_lines(&deleted), expected);
         let plain = plan(&all_profiles(), &inventory, &DownOptions::default());
-        assert_eq!(data_lines(&plain), expected[2..]);
+        assert_eq!(data_lines(&plain), [""; 0]);
         assert_eq!(
             data_lines(&plan(&file(&[], &[]), &inventory, &DownOptions::default())),
             [""; 0]

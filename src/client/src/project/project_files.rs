@@ -16,6 +16,7 @@ use fizz_compose::{
 };
 use fizz_io::platform::{self, Ownership};
 use fizz_model::spec::{MountKind, ProjectSpec, ServiceSpec};
+use fizz_wire::{Plan, PlanError};
 use serde_json::{Map, Value, json};
 
 use super::local_files::LocalFiles;
@@ -115,6 +116,31 @@ impl ProjectFiles {
     /// service must run on their node anyway.
     pub(crate) fn why_not_sent(&self, path: &str) -> Option<&'static str> {
         self.not_sent.get(path).copied()
+    }
+
+    /// Errors for the planned services whose files are on this machine only: they are not sent, and no node has them.
+    pub(crate) fn unsent_errors(&self, project: &ProjectSpec, plan: &Plan) -> Vec<PlanError> {
+        let is_planned =
+            |spec: &ServiceSpec| plan.services.iter().any(|it| it.service == spec.name.as_str());
+        let mut errors = vec![];
+        for spec in project.services.values().filter(|spec| is_planned(spec)) {
+            for source in bind_sources(spec, true) {
+                let is_missing = plan.missing_paths.iter().any(|path| Path::new(path) == source);
+                if is_missing
+                    && let Some(reason) = source.to_str().and_then(|it| self.why_not_sent(it))
+                {
+                    errors.push(PlanError {
+                        path: ["services", spec.name.as_str(), "volumes"].map(str::to_owned).into(),
+                        message: format!(
+                            "{} is not sent with the deployment, because {reason}, and the node does not have it. Copy \
+                             it to the same path on the node, or into the image",
+                            source.display()
+                        ),
+                    });
+                }
+            }
+        }
+        errors
     }
 
     /// Whether a container can write to the path, to something below it, or to a parent of it.
@@ -427,6 +453,28 @@ mod tests {
         let reasons =
             names.map(|name| files.why_not_sent(&folder.0.join(name).display().to_string()));
         assert_eq!(reasons, [Some("a file is larger than 1 MiB"), None, None]);
+    }
+
+    #[test]
+    fn files_that_are_neither_sent_nor_on_a_node_are_an_error() {
+        let folder = Folder::new("unsent");
+        let names = ["large", "none"];
+        let volumes = names.map(|name| folder.mount(name, &format!("/{name}"), true));
+        let model =
+            json!({"name": "shop", "services": {"web": {"image": "web", "volumes": volumes}}});
+        let project = decode::project(&json::to_tree(&model), &mut Problems::default()).unwrap();
+        let files = ProjectFiles::select(&project, &folder.0);
+        let web = fizz_wire::ServicePlan { service: "web".to_owned(), ..Default::default() };
+        let mut plan = Plan { services: vec![web], ..Plan::default() };
+        assert_eq!(files.unsent_errors(&project, &plan).len(), 0);
+
+        plan.missing_paths = names.map(|name| folder.0.join(name).display().to_string()).into();
+        let [error] = &files.unsent_errors(&project, &plan)[..] else { panic!("not one error") };
+        assert!(
+            error.message.contains("large is not sent with the deployment"),
+            "{}",
+            error.message
+        );
     }
 
     #[test]

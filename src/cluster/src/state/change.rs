@@ -132,6 +132,11 @@ impl Change {
         {
             return PRIMARY_CHECKS.encoding_version;
         }
+        if let Self::Data(_, Some(data)) = self
+            && !data.places.is_empty()
+        {
+            return DATA_TIES.encoding_version;
+        }
         if let Self::Notice(_, Some(notice)) = self {
             return notice.kind.encoding_version_min();
         }

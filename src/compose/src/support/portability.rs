@@ -27,7 +27,7 @@ const NAMED_PATHS_MAX: usize = 8;
 const OUTSIDE_REASON: &str = "paths outside the project directory are not copied";
 
 /// Warns about bind mounts of project files that containers only read and that are not sent with the deployment.
-/// `unsent_reason` returns why a path is not sent. On other nodes, such a container would find an empty directory. One
+/// `unsent_reason` returns why a path is not sent. Such a service runs only on the nodes that have the files. One
 /// warning covers all mounts, and names each path with its reason. A service that also writes to the project's directory
 /// is pinned to its node, and finds the files. Paths outside that directory are never sent.
 pub fn check_project_files(
@@ -72,7 +72,7 @@ pub fn check_project_files(
     warn_once(mounts, problems, |others| {
         format!(
             "is a path on the node that runs the service, and is not sent with the deployment{others}: {reasons}. \
-             Create it on all nodes, or select a node in `deploy.placement.constraints`"
+             The service runs only on the nodes that have these files, so copy them to all nodes that should run it"
         )
     });
 }

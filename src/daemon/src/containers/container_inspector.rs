@@ -11,8 +11,8 @@ use std::{
 use fizz_cluster::state::{DesiredState, Template};
 use fizz_io::lock;
 use fizz_model::{
-    ENGINE_NETWORKS_MAX, ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState,
-    is_path,
+    ENGINE_NETWORKS_MAX, ImageId, LocalResource, NodeId, ObservedContainer, PathContent,
+    ProjectName, RuntimeId, RuntimeState, is_path,
     spec::{HealthSpec, ProjectSpec, is_node_local_volume},
 };
 use fizz_node::{Event, NodeInventory, NodeView, Observation, RuntimeRequest};
@@ -168,6 +168,7 @@ impl ContainerInspector {
         let images = locally_built_images(&view);
         let (missing, path_status) =
             tokio::join!(self.missing_images(&images), self.update_path_status(&advertised));
+        inventory.read_paths = self.read_paths(&view).await;
         let image_presence = lock(&self.image_presence);
         for image in &images {
             let Some(resource) = local_image_key(image) else { continue };
@@ -181,6 +182,26 @@ impl ContainerInspector {
         inventory.missing.extend(path_status.missing.into_iter().flatten());
         inventory.network_mounts = path_status.network_paths;
         inventory
+    }
+
+    /// What the other nodes need to know of the paths that services only read. If the disks do not answer, that is what they
+    /// know already.
+    async fn read_paths(&self, view: &NodeView) -> BTreeMap<String, PathContent> {
+        let Some(mut contents) = data_paths::contents(view.read_paths()).await else {
+            let me = view.state.nodes().get(&view.me);
+            let advertised = me.into_iter().flat_map(|node| &node.local_resources);
+            let known = advertised.filter_map(|text| {
+                let LocalResource::ReadPath(content, path) = LocalResource::parse(text) else {
+                    return None;
+                };
+                Some((path.to_owned(), content))
+            });
+            return known.collect();
+        };
+        contents.retain(|path, content| {
+            *content != PathContent::Filled || view.is_lacking_elsewhere(path)
+        });
+        contents
     }
 
     /// Checks the advertised paths, and returns their status.
@@ -275,6 +296,8 @@ impl ContainerInspector {
         mut taken: BTreeSet<TakenPortOrName>,
     ) -> Result<NodeInventory, RuntimeError> {
         let volumes = self.runtime.volumes(None).await?;
+        let view = self.view.borrow().clone();
+        let plugin_volumes = plugin_volumes(&view, &volumes);
         let local = volumes
             .into_iter()
             .filter(|volume| is_node_local_volume(Some(&volume.driver), &volume.options));
@@ -283,7 +306,6 @@ impl ContainerInspector {
         let names = |volumes: Vec<VolumeInfo>| {
             volumes.into_iter().map(|volume| volume.name).collect::<BTreeSet<_>>()
         };
-        let view = self.view.borrow().clone();
         taken.extend(taken_ports_and_names::of_programs(&view, None).await);
         let mut devices = self.devices().await?;
         devices.engine_networks = self.engine_networks().await?;
@@ -292,6 +314,7 @@ impl ContainerInspector {
             external_volumes: names(external_volumes),
             taken_ports_and_names: taken,
             devices,
+            plugin_volumes,
             ..NodeInventory::default()
         })
     }
@@ -337,6 +360,18 @@ impl ContainerInspector {
 /// data on this node.
 fn is_of_a_project(volume: &VolumeInfo) -> bool {
     labels::project_of(&volume.labels).is_some() && !is_anonymous_volume(&volume.name)
+}
+
+/// The volumes that a plugin keeps on this machine, and that a project has created or uses.
+fn plugin_volumes(view: &NodeView, volumes: &[VolumeInfo]) -> BTreeSet<String> {
+    let is_used = |name: &str| view.projects.values().any(|it| it.volume_named(name).is_some());
+    let local = volumes.iter().filter(|volume| {
+        volume.driver != "local"
+            && !volume.is_global
+            && view.advertises_data_ties()
+            && (is_of_a_project(volume) || is_used(&volume.name))
+    });
+    local.map(|volume| volume.name.clone()).collect()
 }
 
 /// The images that services run or have run, of all projects that build images or never pull them.

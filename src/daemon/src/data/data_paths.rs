@@ -1,5 +1,5 @@
 //! Checks the bind-mounted paths that this node advertises to the cluster as holding containers' data: whether they are
-//! missing, or on a network file system.
+//! missing, or on a network file system. Also finds what it has at the paths that containers only read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_model::PathContent;
 use tokio::{sync::Semaphore, time::timeout};
 use tracing::warn;
 
@@ -109,27 +110,61 @@ fn mount_of<'a, 't>(
     above.max_by_key(|(mount_point, _)| mount_point.as_os_str().len())
 }
 
+/// What this machine has at paths, or `None` if that can't be told in time. A path on a network file system or an automount
+/// counts as filled, as a look at it could hang.
+pub(crate) async fn contents(paths: BTreeSet<String>) -> Option<BTreeMap<String, PathContent>> {
+    let mut contents: BTreeMap<String, PathContent> =
+        paths.iter().map(|path| (path.clone(), PathContent::Filled)).collect();
+    if contents.is_empty() {
+        return Some(contents);
+    }
+
+    let (_, local_paths) = locate(paths, &BTreeSet::new()).await.ok()?;
+    ask_disks(move || {
+        for path in local_paths {
+            let content = content_of(&path);
+            contents.insert(path, content);
+        }
+        contents
+    })
+    .await
+}
+
+fn content_of(path: &str) -> PathContent {
+    match std::fs::read_dir(path).map(|mut entries| entries.next()) {
+        Ok(None) => PathContent::Empty,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => PathContent::Missing,
+        // The path may be a file.
+        Ok(Some(_)) | Err(_) => PathContent::Filled,
+    }
+}
+
 /// Returns the missing ones of the paths, or `None` if the disks do not answer in time.
 async fn find_missing(paths: Vec<String>) -> Option<BTreeSet<String>> {
+    ask_disks(move || paths.into_iter().filter(|path| is_missing(path)).collect()).await
+}
+
+/// Runs a check that reads the disks. `None` if they do not answer in time.
+async fn ask_disks<T: Send + 'static>(check: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let check = async {
         let permit = if HAS_TIMED_OUT.load(Ordering::SeqCst) {
             CHECK_PERMIT.try_acquire().ok()?
         } else {
             CHECK_PERMIT.acquire().await.ok()?
         };
-        let check = tasks::blocking(move || -> BTreeSet<String> {
+        let check = tasks::blocking(move || {
             // The thread holds the permit until the disk has answered, even after the timeout.
             let _permit = permit;
-            paths.into_iter().filter(|path| is_missing(path)).collect()
+            check()
         });
         check.await.ok()
     };
-    let missing = timeout(ANSWER_TIMEOUT, check).await.ok().flatten();
-    HAS_TIMED_OUT.store(missing.is_none(), Ordering::SeqCst);
-    if missing.is_none() {
+    let answer = timeout(ANSWER_TIMEOUT, check).await.ok().flatten();
+    HAS_TIMED_OUT.store(answer.is_none(), Ordering::SeqCst);
+    if answer.is_none() {
         warn!("a disk with container data is not responding");
     }
-    missing
+    answer
 }
 
 fn is_missing(path: &str) -> bool {

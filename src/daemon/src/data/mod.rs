@@ -5,6 +5,7 @@ pub(crate) mod data_paths;
 pub(crate) mod data_watcher;
 mod known_directories;
 mod mount_points;
+pub(crate) mod shutdown;
 pub(crate) mod volume_backups;
 pub(crate) mod volume_manager;
 pub mod volume_pass;

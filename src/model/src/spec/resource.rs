@@ -96,6 +96,12 @@ impl VolumeSpec {
         if self.external { None } else { bind_source(&self.driver_options) }
     }
 
+    /// Whether the file gives it another driver than `local`.
+    #[must_use]
+    pub fn has_plugin(&self) -> bool {
+        self.driver.as_deref().is_some_and(|driver| driver != "local")
+    }
+
     /// Whether each replica has a volume of its own.
     #[must_use]
     pub fn is_per_replica(&self) -> bool {

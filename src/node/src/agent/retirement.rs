@@ -148,6 +148,7 @@ fn ends_with_removal(
         | Rejection::Label { .. }
         | Rejection::Constraint { .. }
         | Rejection::MissingResource { .. }
+        | Rejection::MissingFiles { .. }
         | Rejection::OtherReplicasData { .. }
         | Rejection::PerNodeMax { .. }
         | Rejection::External(_)

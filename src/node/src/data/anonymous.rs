@@ -1,5 +1,5 @@
 //! The records of anonymous volumes. Such a volume belongs to one replica on one node. Each new container of the replica
-//! gets it again, until the replica is removed or starts on another node.
+//! gets it again, until the replica is removed or a person gives the volume up.
 //!
 //! Jobs and containers of `fizz run` begin with new anonymous volumes, so theirs have no records.
 
@@ -10,6 +10,7 @@ use fizz_model::{ServiceKey, Slot};
 
 use super::{
     findings::AnonymousMounts,
+    loss::describe_data,
     records::{release, write_own_data},
 };
 use crate::{Now, store::Store};
@@ -126,4 +127,19 @@ fn keeps_volume(store: &Store, key: &ServiceKey, slot: Slot, target: &str) -> bo
 fn runs_elsewhere(store: &Store, service: &ServiceKey, slot: Slot) -> bool {
     let mut containers = store.containers.of_service(service);
     containers.any(|container| container.node != store.me && container.slot == slot)
+}
+
+/// Why a replica with an anonymous volume runs on no other node, and the ways out, as text for users.
+pub(crate) fn explain_tie(
+    store: &Store,
+    service: &ServiceKey,
+    volume: &AnonymousVolume<'_>,
+) -> String {
+    format!(
+        "the {} of {} has data on {}, and can't move. To start with an empty one, run `fizz up --renew-anon-volumes \
+         --no-deps {1}`, or add `x-fizz: {{disposable: true}}` to the service",
+        describe_data(&volume.key.name, &volume.record.kind),
+        service.service,
+        store.state.node_name(volume.key.node),
+    )
 }

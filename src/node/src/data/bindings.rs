@@ -1,9 +1,10 @@
 //! Writes the records that bind replicas to their directories. [`super::view`] reads them.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_cluster::state::{
-    BindingKey, BindingRecord, Change, ContainerRecord, DataKey, EncodingVersion, Feature,
+    BindingKey, BindingRecord, Change, ClusterState, ContainerRecord, DataCondition, DataKey,
+    EncodingVersion, Feature,
 };
 use fizz_model::{NodeId, ServiceKey, Slot};
 
@@ -11,7 +12,7 @@ use super::{
     content::has_directory,
     users::{exclusive_data, sharing_of},
 };
-use crate::{Now, store::Store};
+use crate::{Now, Replica, store::Store};
 
 /// Older releases place replicas without regard to their data, and refuse a project with `x-fizz.sharing`.
 pub(crate) const BINDINGS: Feature = Feature {
@@ -77,6 +78,68 @@ pub(super) fn bind_container(store: &mut Store, container: &ContainerRecord, now
             store.write(Change::Binding(key, Some(Arc::new(BindingRecord { rank }))), now);
         }
     }
+}
+
+/// Which replicas have the directories of a volume or path, as one node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReplicaDirectories {
+    /// The number of nodes that have a directory, or have lost one.
+    pub count: usize,
+    /// The replicas that are bound to this node's.
+    pub own: BTreeSet<Replica>,
+    /// The replicas whose directory is on another node that is alive, and still has it.
+    pub intact: BTreeSet<Replica>,
+}
+
+impl ReplicaDirectories {
+    pub(super) fn of(
+        state: &ClusterState,
+        name: &str,
+        me: NodeId,
+        is_alive: impl Fn(NodeId) -> bool,
+    ) -> Self {
+        let mut directories = Self::default();
+        for (key, record) in state.data_named(name) {
+            if record.condition == DataCondition::Released || !state.is_current_data(key) {
+                continue;
+            }
+            directories.count += 1;
+            if key.node == me {
+                directories.own.extend(replicas_bound_to(state, key));
+            } else if is_alive(key.node) && state.data_loss(key).is_none() {
+                directories.intact.extend(replicas_bound_to(state, key));
+            }
+        }
+        directories
+    }
+}
+
+/// The replicas with a binding to a directory.
+pub(super) fn replicas_bound_to(state: &ClusterState, data: &DataKey) -> BTreeSet<Replica> {
+    let keys = state.bindings().iter().map(|(key, _)| key).filter(|key| key.data == *data);
+    keys.map(|key| Replica { service: key.service.clone(), slot: key.slot }).collect()
+}
+
+/// Binds the replicas that a backup was made of to the directory into which this node has restored it. A replica that still
+/// has a directory keeps it, and so do those that are bound to this node's.
+pub(super) fn bind_restored(store: &mut Store, name: &str, replicas: &BTreeSet<Replica>, now: Now) {
+    let directories = ReplicaDirectories::of(&store.state, name, store.me, |it| store.is_alive(it));
+    if replicas.is_empty() || !directories.own.is_empty() || !can_bind(store) {
+        return;
+    }
+
+    unbind(store, name, now);
+    let mut changes = vec![];
+    for Replica { service, slot } in replicas.difference(&directories.intact).cloned() {
+        let earlier = bindings_to(store, name, &service).map(|(_, binding)| binding.rank);
+        let rank = earlier.max().map_or(0, |rank| rank.saturating_add(1));
+        let data = DataKey { name: name.to_owned(), node: store.me };
+        changes.push(Change::Binding(
+            BindingKey { data, slot, service },
+            Some(Arc::new(BindingRecord { rank })),
+        ));
+    }
+    store.write_batch(changes, now);
 }
 
 /// Removes the bindings to this node's directory of a name, as it now has other data.

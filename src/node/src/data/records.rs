@@ -9,6 +9,7 @@ use fizz_model::NodeId;
 
 use super::{
     bindings::{bind_container, unbind},
+    places::records_with_places,
     users::data_of_container,
 };
 use crate::{Now, store::Store};
@@ -54,6 +55,9 @@ pub(crate) fn record_mounted_data(
         };
         unbind(store, &data.name, now);
         write_own_data(store, &data.name, Some(record), now);
+    }
+    for (name, record) in records_with_places(store, container, is_starting) {
+        write_own_data(store, &name, Some(record), now);
     }
     bind_container(store, container, now);
 }

@@ -161,6 +161,7 @@ fn update_records(store: &mut Store, missing: &BTreeSet<String>, now: Now) {
                 .services
                 .retain(|service| own_users.is_empty() && !deployed.contains_key(service));
             record.services.extend(own_users);
+            record.places.retain(|service, _| record.services.contains(service));
         }
         let is_obsolete = (is_gone && !gets_copies) || is_disposable || has_moved;
         updates.push((name.clone(), (!is_obsolete).then_some(record)));

@@ -9,11 +9,12 @@ use fizz_cluster::state::{
 use fizz_model::{NodeId, ProjectName, ServiceKey, copies_name, spec::VolumeSharing};
 
 use super::{
-    bindings::unbind,
+    bindings::{replicas_bound_to, unbind},
     loss::describe_data,
     members::bootstrap::end_bootstrap,
     records::{can_record_data, data_key, release, take_over_data, write_own_data},
     users::{DataUsers, containers_using, has_data_on_each_node, sharing_of},
+    view::DataView,
 };
 use crate::{Now, Refusal, Response, store::Store};
 
@@ -166,7 +167,8 @@ fn record_member_data(store: &mut Store, name: &str, now: Now) {
 }
 
 /// The one node whose directory this node's replaces, where each node has its own: the replicas of the others still
-/// wait for theirs. A machine that replaces another usually has its name.
+/// wait for theirs. It is that of the replicas that are now bound to this node's. Without any, a machine that replaces
+/// another usually has its name.
 fn replaced_directory(
     store: &Store,
     name: &str,
@@ -175,9 +177,11 @@ fn replaced_directory(
     let state = &store.state;
     let needed = state.data_named(name).filter(|(_, record)| record.is_needed());
     let gone = needed.map(|(key, _)| key.node).filter(|node| *node != store.me && is_gone(*node));
+    let own = replicas_bound_to(state, &data_key(name, store.me));
     gone.min_by_key(|node| {
+        let is_of_others = replicas_bound_to(state, &data_key(name, *node)).is_disjoint(&own);
         let is_lost = state.data_loss(&data_key(name, *node)).is_some();
-        (state.node_name(*node) != state.node_name(store.me), !is_lost)
+        (is_of_others, state.node_name(*node) != state.node_name(store.me), !is_lost)
     })
 }
 
@@ -240,10 +244,20 @@ pub(crate) fn lose_data_of(store: &Store, node: NodeId, now: Now) -> Vec<Change>
             users.of(&key.name).iter().filter_map(|(user, _)| store.projects.spec_of(user));
         let is_global = specs.any(|spec| spec.deploy.mode.is_global())
             || sharing_of(store, &key.name) == Some(VolumeSharing::PerNode);
-        let is_awaited = record.ties_to_node() && !is_global && record.service().is_none();
+        let is_awaited = match record.service() {
+            Some(service) => is_tied_to(store, &service, key),
+            None => record.ties_to_node() && !is_global,
+        };
         let mut lost = DataRecord::clone(record);
         lost.set_condition(DataCondition::Lost(DataLoss::NodeRemoved), now.wall);
         changes.push(Change::Data(key.clone(), is_awaited.then(|| Arc::new(lost))));
     }
     changes
+}
+
+/// Whether a replica of a service can't do without this anonymous volume.
+fn is_tied_to(store: &Store, service: &ServiceKey, volume: &DataKey) -> bool {
+    let Some(view) = DataView::deployed(store, &service.project) else { return false };
+    let Some(record) = store.state.services().get(service) else { return false };
+    view.anonymous_ties(&service.service, record).values().flatten().any(|tie| tie.key == volume)
 }

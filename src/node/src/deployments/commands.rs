@@ -23,7 +23,10 @@ use crate::{
     DeploymentPlan, DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
     data::{
         anonymous::release_anonymous_volumes,
-        plan::new_replicas::{ReplicaPlan, plan_new_replicas},
+        plan::{
+            layouts::check_scaled_layout,
+            new_replicas::{ReplicaPlan, plan_new_replicas},
+        },
         requests::release_volumes_of,
         volumes::revert::abandon_stuck_reverts,
         writer_refusals::refuse_old_writers,
@@ -310,6 +313,7 @@ fn scale_services(
         if let Some(spec) = store.projects.spec_of(key) {
             definition::check_scale(spec, replicas)?;
         }
+        check_scaled_layout(store, key, replicas)?;
     }
     refuse_conflicts(store, project, &keys, scale)?;
     let started = keys.iter().filter(|key| scale.get(&key.service) != Some(&0));
@@ -360,6 +364,7 @@ pub(crate) fn plan_scale(
     if let Some(spec) = store.projects.spec_of(key) {
         definition::check_scale(spec, replicas)?;
     }
+    check_scaled_layout(store, key, replicas)?;
     let (_, plan) = plan_replicas(store, key, Some(replicas), now).unzip();
     let data = plan.unwrap_or_default().changes;
     let planned = BTreeMap::from([(key.service.clone(), replicas)]);

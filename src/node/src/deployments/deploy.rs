@@ -30,7 +30,7 @@ use super::{
     mesh::can_use_mesh,
     novelty::{Novelty, keep_services},
     orphaned_migrations::take_unfinished_migrations,
-    placement_checks::check_placement,
+    placement_checks::{check_placement, layout_errors},
     planned_members::{choose_nodes_for_members, group_warnings, scaling_warnings},
     planned_services::{planned_service, planned_services},
     ports::conflicts,
@@ -50,7 +50,8 @@ use crate::{
             existing::{data_errors, record_existing_volumes},
             location::{
                 advertise_local_resources, choose_nodes_for_external_volumes,
-                choose_nodes_for_new_volumes, node_bound_services, set_target_nodes,
+                choose_nodes_for_new_volumes, choose_nodes_for_plugin_volumes, node_bound_services,
+                set_target_nodes,
             },
             new_replicas::plan_new_replicas,
             planner::PlannedServices,
@@ -115,6 +116,7 @@ pub(crate) fn deploy(
     }
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), uses_mesh);
     errors.extend(place_adopted_replicas(store, &parsed, &mut decisions, request, now));
+    errors.extend(layout_errors(store, &parsed, &decisions, request));
     if !request.dry_run {
         preflight::refuse_errors(&errors)?;
         record_existing_volumes(store, project, &selected, request, now);
@@ -193,6 +195,7 @@ fn choose_nodes(
 ) {
     choose_nodes_for_members(store, parsed, decisions, now);
     choose_nodes_for_external_volumes(store, parsed, decisions, request);
+    choose_nodes_for_plugin_volumes(store, parsed, decisions);
     if !request.dry_run {
         choose_nodes_for_new_volumes(store, parsed, decisions, &request.external_volumes, now);
         advertise_local_resources(store, &plan.node_bound_services, request, now);

@@ -11,7 +11,8 @@ use fizz_scheduler::{Placement, Rejection, TakenPortOrName, UnplacedSlot};
 
 use super::{decision::ServiceDecision, planned_groups::planned_colocation_groups};
 use crate::{
-    DeploymentPlan, FieldError, Now, PlannedAction,
+    DeployRequest, DeploymentPlan, FieldError, Now, PlannedAction,
+    data::plan::layouts::layout_error,
     placement::services::{describe_unplaced, simulate_placement},
     projects::{definition, parsed_project::ParsedProject},
     store::Store,
@@ -82,6 +83,21 @@ pub(super) fn check_placement(
             }
         }
     }
+}
+
+/// The [`layout_error`] of each service of a deployment.
+pub(super) fn layout_errors(
+    store: &Store,
+    next: &ParsedProject,
+    decisions: &[ServiceDecision],
+    request: &DeployRequest,
+) -> Vec<FieldError> {
+    let exists = |name: &str| request.existing_volumes.contains_key(name);
+    let errors = decisions.iter().filter_map(|ServiceDecision { plan, record }| {
+        let key = ServiceKey { project: next.spec.name.clone(), service: plan.service.clone() };
+        layout_error(store, next, &key, record, exists)
+    });
+    errors.collect()
 }
 
 /// Errors for replicas whose container names are taken by containers that Fizz does not manage, such as those that
@@ -158,6 +174,7 @@ fn is_of_project(rejection: &Rejection, project: &ProjectName) -> bool {
         | Rejection::Label { .. }
         | Rejection::Constraint { .. }
         | Rejection::MissingResource { .. }
+        | Rejection::MissingFiles { .. }
         | Rejection::OtherReplicasData { .. }
         | Rejection::PerNodeMax { .. }
         | Rejection::Cpus { .. }
@@ -182,6 +199,7 @@ fn conflicting_key(rejection: &Rejection) -> Option<&'static str> {
         | Rejection::Label { .. }
         | Rejection::Constraint { .. }
         | Rejection::MissingResource { .. }
+        | Rejection::MissingFiles { .. }
         | Rejection::OtherReplicasData { .. }
         | Rejection::PerNodeMax { .. }
         | Rejection::Cpus { .. }

@@ -4,11 +4,14 @@
 //!
 //! A host port or container name is *taken* if a program other than Fizz uses it.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use fizz_cluster::state::{ClusterState, NodeRecord};
 use fizz_compose::lexical;
-use fizz_model::{NodeId, is_path};
+use fizz_model::{LocalResource, NodeId, PathContent, is_path};
 use fizz_scheduler::{NodeDevices, PlacementRules, ResourceClaim, TakenPortOrName, is_image};
 
 use crate::projects::Projects;
@@ -30,6 +33,10 @@ pub struct NodeInventory {
     pub taken_ports_and_names: BTreeSet<TakenPortOrName>,
     /// The devices such as GPUs, Compose's `generic_resources`, and the networks of the container engine.
     pub devices: NodeDevices,
+    /// The volumes that a plugin keeps on this machine, and that a project has created or uses.
+    pub plugin_volumes: BTreeSet<String>,
+    /// What this machine has at the paths that services only read, as far as the other nodes need to know.
+    pub read_paths: BTreeMap<String, PathContent>,
 }
 
 impl NodeInventory {
@@ -134,6 +141,7 @@ impl AdvertisedInventory {
         if let Some(resources) = &mut self.resources {
             resources.project_volumes.remove(volume);
             resources.external_volumes.remove(volume);
+            resources.plugin_volumes.remove(volume);
         }
         self.recompute(projects);
     }
@@ -152,6 +160,9 @@ impl AdvertisedInventory {
         }
         advertised.extend(self.paths_and_images.iter().cloned());
         advertised.extend(resources.devices.to_resources());
+        let plugin_volumes = resources.plugin_volumes.iter();
+        advertised.extend(plugin_volumes.map(|name| LocalResource::PluginVolume(name).to_string()));
+        advertised.extend(resources.read_paths.iter().map(|(path, content)| content.at(path)));
         advertised.extend(self.conflicting_ports_and_names(projects.rules()));
         self.advertised = advertised;
     }

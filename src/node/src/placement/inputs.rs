@@ -11,8 +11,8 @@ use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage, T
 use fizz_model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_reconcile::{self as reconcile, Assignment, JobRuns};
 use fizz_scheduler::{
-    Count, ExistingContainer, PlacementGroup, PlacementRequest, PlacementRules, ReplicaBindings,
-    STOPPED_KEEP_PRIORITY_MAX, local_image_key,
+    BoundData, Count, ExistingContainer, PlacementGroup, PlacementRequest, PlacementRules,
+    ReplicaBindings, STOPPED_KEEP_PRIORITY_MAX, local_image_key,
 };
 
 use super::{completed::completed_runs, container_sync::has_synced};
@@ -40,7 +40,7 @@ pub(super) struct PlacementInput {
     slots_to_place: Option<Vec<Slot>>,
     /// For an init container of a global service: the nodes that need none.
     pub(super) nodes_with_init_done: BTreeSet<NodeId>,
-    /// Its rules with the bindings of its replicas, if these have separate directories.
+    /// Its rules with the bindings of its replicas, if these have separate directories or anonymous volumes.
     bound_rules: Option<PlacementRules>,
 }
 
@@ -74,8 +74,34 @@ impl PlacementInput {
         }
     }
 
-    /// Adds the directories that the replicas are bound to. `is_colocated`: whether other services share their node.
+    /// Adds the data that the replicas are bound to. `is_colocated`: whether other services share their node.
     pub(super) fn with_bindings(
+        self,
+        store: &Store,
+        parsed: &ParsedProject,
+        is_colocated: bool,
+        new: NewReplicas,
+    ) -> Self {
+        self.with_directories(store, parsed, is_colocated, new)
+            .with_anonymous_volumes(store, parsed)
+    }
+
+    fn with_anonymous_volumes(self, store: &Store, parsed: &ParsedProject) -> Self {
+        let ties = DataView::new(store, parsed).anonymous_ties(&self.key.service, &self.record);
+        let rules = self.bound_rules.as_ref().or_else(|| parsed.rules.get(&self.key.service));
+        let Some(rules) = rules.filter(|_| !ties.is_empty()) else { return self };
+
+        let mut bindings = rules.bindings().clone();
+        for (slot, volumes) in ties {
+            let Some(first) = volumes.first() else { continue };
+            let nodes: BTreeSet<NodeId> = volumes.iter().map(|volume| volume.key.node).collect();
+            let data = BoundData { name: first.key.name.clone(), nodes: Vec::from_iter(nodes) };
+            bindings.bound.entry(slot).or_default().push(data);
+        }
+        Self { bound_rules: Some(rules.clone().with_bindings(bindings)), ..self }
+    }
+
+    fn with_directories(
         mut self,
         store: &Store,
         parsed: &ParsedProject,
@@ -103,7 +129,7 @@ impl PlacementInput {
         Self { bound_rules: Some(rules.clone().with_bindings(bindings)), ..self }
     }
 
-    /// The bindings of its replicas, if these have separate directories.
+    /// The bindings of its replicas, if these have separate directories or anonymous volumes.
     pub(super) fn bindings(&self) -> Option<&ReplicaBindings> {
         self.bound_rules.as_ref().map(PlacementRules::bindings)
     }

@@ -23,8 +23,14 @@ use super::{
 };
 use crate::{
     Now, PlacementExplanation, Placements, Refusal, Response,
-    data::replica_volumes::volumes_of_replica, host::container_runtime::availability_of,
-    nature::Nature, projects::parsed_project::ParsedProject, store::Store,
+    data::{
+        anonymous::{AnonymousVolume, anonymous_volumes, explain_tie},
+        replica_volumes::volumes_of_replica,
+    },
+    host::container_runtime::availability_of,
+    nature::Nature,
+    projects::parsed_project::ParsedProject,
+    store::Store,
 };
 
 /// The reason that `explain` gives for the node of a completed job's replica.
@@ -151,6 +157,18 @@ pub(crate) fn describe_unplaced(
     slot: &UnplacedSlot,
 ) -> String {
     let reasons = store.node_cache.describe_rejections(&slot.rejections);
+    let key = ServiceKey { project: project.clone(), service: slot.service.clone() };
+    let is_missed = |volume: &AnonymousVolume<'_>| {
+        volume.slot == slot.slot
+            && slot.rejections.iter().any(|(_, it)| misses(it, &volume.key.name))
+    };
+    if let Some(volume) = anonymous_volumes(store, &key).find(is_missed) {
+        let own = slot.rejections.iter().filter(|(node, _)| *node == volume.key.node);
+        let own: Vec<_> = own.cloned().collect();
+        let tie = explain_tie(store, &key, &volume);
+        return format!("{}; {tie}", store.node_cache.describe_rejections(&own));
+    }
+
     let needs_directory = slot
         .rejections
         .iter()
@@ -158,13 +176,17 @@ pub(crate) fn describe_unplaced(
     if !needs_directory {
         return reasons;
     }
-    let key = ServiceKey { project: project.clone(), service: slot.service.clone() };
     let replicas = store.state.services().get(&key).map_or(0, |service| service.replicas);
     format!(
         "{reasons}. Add a node, or let it share a directory with `fizz -p {project} scale {}={}`",
         slot.service,
         replicas.max(slot.slot.0)
     )
+}
+
+/// Whether a node was rejected because it lacks this data.
+fn misses(rejection: &Rejection, name: &str) -> bool {
+    matches!(rejection, Rejection::MissingResource { resource, .. } if resource == name)
 }
 
 /// The scheduler's placement of these services. Replicas of a job that have completed or are not needed are neither
@@ -380,8 +402,9 @@ pub(crate) fn place_one_off(store: &Store, key: &ServiceKey, now: Now) -> Option
     }
     // A node that has data or an image that these services need and this node lacks.
     let group_rules = group.iter().filter_map(|service| parsed.rules.get(service));
-    let mut resources =
-        group_rules.flat_map(|rules| rules.local_volumes_and_paths().chain(rules.image()));
+    let mut resources = group_rules.flat_map(|rules| {
+        rules.local_volumes_and_paths().chain(rules.plugin_volumes()).chain(rules.image())
+    });
     let data_node = resources.find_map(|resource| {
         let nodes = || store.node_cache.nodes_with_data_or_image(resource);
         if nodes().any(|node| node == store.me) { None } else { nodes().next() }
@@ -391,8 +414,13 @@ pub(crate) fn place_one_off(store: &Store, key: &ServiceKey, now: Now) -> Option
     }
     let rules = parsed.rules.get(&key.service);
     let needs_devices = rules.is_some_and(PlacementRules::needs_devices);
+    let own_node = store.node_cache.nodes().get(store.me);
+    let lacks_files = rules.zip(own_node).is_some_and(|(rules, node)| rules.lacks_files_on(node));
     if assignments().any(|assignment| assignment.node == store.me)
-        || (group.len() < 2 && !needs_devices && store.node_cache.has_runtime(store.me))
+        || (group.len() < 2
+            && !needs_devices
+            && !lacks_files
+            && store.node_cache.has_runtime(store.me))
     {
         return Some(store.me);
     }

@@ -231,8 +231,10 @@ impl Projects {
             parsed.rules.values().any(|rules| {
                 rules
                     .local_volumes_and_paths()
+                    .chain(rules.plugin_volumes())
                     .chain(rules.image())
                     .any(|needed| resources.contains(needed))
+                    || rules.reads_any_of(resources)
                     || (rules.replica_volumes().next().is_some()
                         && resources.iter().any(|resource| rules.replica_of(resource).is_some()))
                     || (has_devices && rules.needs_devices())

@@ -211,7 +211,7 @@ impl ParsedProject {
     }
 
     /// Whether a service uses a volume with standby copies, or shares a node with one that does.
-    fn has_standby(&self, service: &ServiceName) -> bool {
+    pub(crate) fn has_standby(&self, service: &ServiceName) -> bool {
         self.standby_services.contains(service)
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::state::{BackupStatus, CopyProgress, DataKey};
-use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime};
+use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, Slot, WallTime};
 
 /// A request about local data.
 #[derive(Clone, Debug)]
@@ -17,7 +17,12 @@ pub enum VolumeRequest {
         to: NodeId,
     },
     /// Report that this node has restored a volume from a backup. It takes the volume over if the owner is dead.
-    Restored(String),
+    Restored {
+        /// The volume's name or path.
+        volume: String,
+        /// The replicas whose directory the backup was made of, if it says so.
+        replicas: BTreeSet<Replica>,
+    },
     /// Use the data that this node has under a name, and no longer that of other nodes.
     Adopt {
         /// The volume's name or path.
@@ -55,6 +60,8 @@ pub enum VolumeRequest {
         /// The node that has lost it, or `None` for all that have.
         node: Option<NodeId>,
     },
+    /// Report that the daemon has been told to stop, as it is before a reboot. No standby copy of its data takes over then.
+    ShuttingDown,
     /// Report the backups of data that this node has.
     BackupStatus {
         /// The volume's name or path.
@@ -69,6 +76,15 @@ pub enum VolumeRequest {
     /// Report that a task has ended: with the time of the copy that it made or of its end, or with the reason why it
     /// failed. Reports of tasks that are no longer wanted are ignored.
     Finished(VolumeTask, Result<WallTime, String>),
+}
+
+/// One replica of a service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Replica {
+    /// Its service.
+    pub service: ServiceKey,
+    /// Its number.
+    pub slot: Slot,
 }
 
 impl VolumeRequest {

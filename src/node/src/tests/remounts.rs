@@ -93,6 +93,24 @@ fn a_volume_that_is_renamed_while_the_project_is_down_is_a_notice() {
 }
 
 #[test]
+fn a_target_that_is_changed_while_the_service_is_down_is_in_the_plan_and_is_a_notice() {
+    for source in ["data", "own", "/srv/db"] {
+        let mut harness = Harness::new();
+        let services =
+            |target| json!({"db": service(&[&format!("{source}:{target}")]), "web": service(&[])});
+        up(&mut harness, services("/pg/data"));
+        harness.try_down_service("db");
+        harness.advance(1_000);
+        assert_eq!(up(&mut harness, services("/pg/data/")), "");
+        harness.try_down_service("db");
+        harness.advance(1_000);
+        let lines = up(&mut harness, services("/pg"));
+        assert!(lines.contains("is mounted at /pg instead of /pg/data;"), "{lines}");
+        assert_eq!(notices(&harness).len(), 1, "{source}");
+    }
+}
+
+#[test]
 fn ordinary_changes_are_no_notice() {
     let db = |mounts: &[&str]| json!({"db": service(mounts)});
     let mut told = db(&["data:/e"]);

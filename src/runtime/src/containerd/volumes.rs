@@ -156,7 +156,7 @@ pub(super) fn list(
         let mountpoint = data_directory(connection, &name).display().to_string();
         let created = Some(WallTime(created_ms));
         let driver = "local".to_owned();
-        Some(VolumeInfo { name, driver, mountpoint, labels, options, created })
+        Some(VolumeInfo { name, driver, is_global: false, mountpoint, labels, options, created })
     });
     let mut volumes: Vec<_> = volumes
         .filter(|volume| {

@@ -73,6 +73,8 @@ pub struct VolumeInfo {
     pub name: String,
     /// The name of its driver.
     pub driver: String,
+    /// Whether its driver has the scope `global`: the name means the same data on all machines.
+    pub is_global: bool,
     /// The path of its data on the node.
     pub mountpoint: String,
     /// The volume's labels, by name.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bollard::{
-    models::{Volume, VolumeCreateRequest},
+    models::{Volume, VolumeCreateRequest, VolumeScopeEnum},
     query_parameters::{ListVolumesOptions, RemoveVolumeOptions},
 };
 use fizz_model::spec::VolumeSpec;
@@ -113,6 +113,7 @@ fn info(volume: Volume) -> VolumeInfo {
     VolumeInfo {
         name: volume.name,
         driver: volume.driver,
+        is_global: volume.scope == Some(VolumeScopeEnum::GLOBAL),
         mountpoint: volume.mountpoint,
         labels: volume.labels.into_iter().collect(),
         options: volume.options.into_iter().collect(),

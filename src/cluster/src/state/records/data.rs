@@ -3,12 +3,28 @@
 //! A record exists from the first start of a service until a person deletes the data. So data that has disappeared can
 //! be told from data that is new. `docs/decisions/032-data-is-recorded.md` has the reasons.
 
-use std::{collections::BTreeSet, path::Path, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::Arc,
+};
 
 use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::state::{codec_error::CodecError, lists::List};
+use crate::state::{
+    codec_error::CodecError,
+    encoding_version::{EncodingVersion, Feature},
+    lists::List,
+};
+
+/// Anonymous volumes, volumes of plugins and paths that are only read limit where replicas run, and the records of data
+/// say where services mount it. Older releases would place replicas differently.
+pub const DATA_TIES: Feature = Feature {
+    name: "ties to anonymous volumes, volumes of plugins and read-only paths",
+    encoding_version: EncodingVersion(17),
+    first_release: "0.8",
+};
 
 /// Identifies the data of one name on one node. The replicas of a service may each have a volume of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +54,17 @@ pub struct DataRecord {
     pub since: WallTime,
     /// Its backups.
     pub backup: BackupStatus,
+    /// Where the services of that project have last mounted it. Unlike their definitions, this outlasts `fizz down`.
+    pub places: BTreeMap<ServiceName, BTreeSet<MountPlace>>,
+}
+
+/// Where a container finds some data.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MountPlace {
+    /// The normalized path in the container.
+    pub target: String,
+    /// The part of the volume that is mounted there, if that is not all of it.
+    pub subpath: Option<String>,
 }
 
 /// The kind of a place with data.
@@ -149,6 +176,7 @@ impl DataRecord {
             condition: DataCondition::Present,
             since: now,
             backup: BackupStatus::default(),
+            places: BTreeMap::new(),
         }
     }
 
@@ -242,6 +270,44 @@ enum KindEncoding {
     Path,
     AnonymousVolume(u32, String),
     StandbyCopies,
+    /// Encoding version 17.
+    WithPlaces(MountedKindEncoding, List<PlaceEncoding>),
+}
+
+#[derive(Serialize, Deserialize)]
+enum MountedKindEncoding {
+    Volume,
+    ExternalVolume,
+    Path,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PlaceEncoding {
+    service: String,
+    target: String,
+    subpath: Option<String>,
+}
+
+impl From<&DataRecord> for KindEncoding {
+    fn from(data: &DataRecord) -> Self {
+        let (plain, mounted) = match &data.kind {
+            DataKind::Volume => (Self::Volume, MountedKindEncoding::Volume),
+            DataKind::ExternalVolume => (Self::ExternalVolume, MountedKindEncoding::ExternalVolume),
+            DataKind::Path => (Self::Path, MountedKindEncoding::Path),
+            DataKind::AnonymousVolume { slot, target } => {
+                return Self::AnonymousVolume(slot.0, target.clone());
+            }
+            DataKind::StandbyCopies => return Self::StandbyCopies,
+        };
+
+        let mut places = vec![];
+        for (service, of_service) in &data.places {
+            for MountPlace { target, subpath } in of_service.iter().cloned() {
+                places.push(PlaceEncoding { service: service.to_string(), target, subpath });
+            }
+        }
+        if places.is_empty() { plain } else { Self::WithPlaces(mounted, List(places)) }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -268,15 +334,7 @@ impl From<&DataRecord> for DataEncoding {
         Self {
             project: data.project.to_string(),
             services: List(data.services.iter().map(ToString::to_string).collect()),
-            kind: match data.kind.clone() {
-                DataKind::Volume => KindEncoding::Volume,
-                DataKind::ExternalVolume => KindEncoding::ExternalVolume,
-                DataKind::Path => KindEncoding::Path,
-                DataKind::AnonymousVolume { slot, target } => {
-                    KindEncoding::AnonymousVolume(slot.0, target)
-                }
-                DataKind::StandbyCopies => KindEncoding::StandbyCopies,
-            },
+            kind: data.into(),
             identity: data.identity.clone().map(|identity| match identity {
                 DataIdentity::Volume(label) => IdentityEncoding::Volume(label),
                 DataIdentity::MountPoint(path) => IdentityEncoding::MountPoint(path),
@@ -304,13 +362,29 @@ impl From<&DataRecord> for DataEncoding {
 impl DataEncoding {
     pub(in crate::state) fn into_record(self) -> Result<DataRecord, CodecError> {
         let services = self.services.0.iter().map(|service| service.parse());
+        let mut places: BTreeMap<ServiceName, BTreeSet<MountPlace>> = BTreeMap::new();
+        if let KindEncoding::WithPlaces(_, encoded) = &self.kind {
+            for PlaceEncoding { service, target, subpath } in &encoded.0 {
+                let place = MountPlace { target: target.clone(), subpath: subpath.clone() };
+                places.entry(service.parse()?).or_default().insert(place);
+            }
+        }
+
         Ok(DataRecord {
+            places,
             project: self.project.parse()?,
             services: services.collect::<Result<_, _>>()?,
             kind: match self.kind {
-                KindEncoding::Volume => DataKind::Volume,
-                KindEncoding::ExternalVolume => DataKind::ExternalVolume,
-                KindEncoding::Path => DataKind::Path,
+                KindEncoding::Volume | KindEncoding::WithPlaces(MountedKindEncoding::Volume, _) => {
+                    DataKind::Volume
+                }
+                KindEncoding::ExternalVolume
+                | KindEncoding::WithPlaces(MountedKindEncoding::ExternalVolume, _) => {
+                    DataKind::ExternalVolume
+                }
+                KindEncoding::Path | KindEncoding::WithPlaces(MountedKindEncoding::Path, _) => {
+                    DataKind::Path
+                }
                 KindEncoding::AnonymousVolume(slot, target) => {
                     DataKind::AnonymousVolume { slot: Slot(slot), target }
                 }
@@ -360,6 +434,16 @@ mod tests {
         assert_eq!(mismatch(at("/srv"), at("/")), Some(DataLoss::Replaced));
         assert_eq!(mismatch(at("/srv"), at("/srv2")), Some(DataLoss::Replaced));
         assert_eq!(mismatch(DataIdentity::NetworkFileSystem, at("/")), Some(DataLoss::Replaced));
+    }
+
+    #[test]
+    fn the_places_of_mounts_survive_the_encoding() {
+        let place = MountPlace { target: "/data".to_owned(), subpath: Some("v1".to_owned()) };
+        for kind in [DataKind::Volume, DataKind::ExternalVolume, DataKind::Path] {
+            let places = [("db".parse().unwrap(), [place.clone()].into())].into();
+            let record = DataRecord { kind, places, ..used(DataIdentity::NetworkFileSystem) };
+            assert_eq!(DataEncoding::from(&record).into_record().unwrap(), record);
+        }
     }
 
     #[test]

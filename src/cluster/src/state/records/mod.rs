@@ -52,8 +52,8 @@ pub use console::{CONSOLE_SERVICE, ConsoleRecord, LoginRecord};
 pub use container::{AppliedStarts, ContainerRecord, OneOff, PRIMARY_CHECKS};
 pub use container_reason::{ContainerReason, Outage};
 pub use data::{
-    BackupRepository, BackupStatus, DataCondition, DataFinding, DataIdentity, DataKey, DataKind,
-    DataLoss, DataRecord,
+    BackupRepository, BackupStatus, DATA_TIES, DataCondition, DataFinding, DataIdentity, DataKey,
+    DataKind, DataLoss, DataRecord, MountPlace,
 };
 pub use deployment::{DeploymentRecord, Removal, RevisionKey, RevisionRecord};
 pub use dns::{

@@ -200,6 +200,7 @@ fn data() -> Change {
             last_verified: None,
             failure: Some((WallTime(4), "no".into())),
         },
+        places: [].into(),
     };
     Change::Data(DataKey { name: "v".to_owned(), node: NodeId(1) }, Some(Arc::new(record)))
 }

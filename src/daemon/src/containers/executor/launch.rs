@@ -147,6 +147,7 @@ impl ExecutorState {
     async fn create(&self, launch: &Launch, image: LaunchImage) -> Result<RuntimeId, Failure> {
         guard_mounts(launch).await?;
         self.verify_data(launch).await?;
+        self.verify_read_paths(launch).await?;
         self.ensure_networks(launch).await?;
         self.ensure_volumes(launch).await?;
         // A runtime would create a directory in place of a missing file.

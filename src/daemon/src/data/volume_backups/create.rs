@@ -22,6 +22,7 @@ use super::{
     context::{Context, find_configured},
     data::Data,
     error::BackupError,
+    origin,
     repositories::Target,
     selection,
 };
@@ -86,7 +87,9 @@ pub(super) async fn create(
     let configured = find_configured(&view, source);
     let spec = configured.as_ref().map(|backup| backup.spec);
     let pause_timeout = spec.map_or(BackupSpec::PAUSE_TIMEOUT, |spec| spec.pause_timeout);
-    let labels = &project_labels(data);
+    let mut labels = project_labels(data);
+    labels.extend(origin::tags(context, source).await?);
+    let labels = &labels;
     let mut backup = Backup {
         context,
         source,

@@ -15,6 +15,7 @@ mod group_restore;
 mod history;
 mod member_restore;
 mod notices;
+mod origin;
 mod plans;
 mod removal;
 mod repositories;

@@ -58,6 +58,7 @@ pub(super) async fn restore(
     let (restic, _) = context.open(order.from, requested)?;
     let (snapshot, unexpected) =
         selection::choose(context, &restic, order.from, order.snapshot).await?;
+    super::origin::check_ids(context, &snapshot, order.from, order.target).await?;
     let (existing, swap) = check_target(context, order).await?;
     let mut plan = ActionPlan::default();
     plan.steps.push(format!(

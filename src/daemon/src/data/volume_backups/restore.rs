@@ -24,7 +24,7 @@ use super::{
     data::{Data, no_directory, volume_path},
     error::BackupError,
     member_restore::check_single_member,
-    selection,
+    origin, selection,
     swap::Swap,
 };
 use crate::tasks;
@@ -113,6 +113,7 @@ pub(super) async fn restore(
     let Order { target, from, .. } = order;
     let member_warning = check_single_member(&context.node.view(), target)?;
     let (snapshot, unexpected) = selection::choose(context, restic, from, order.snapshot).await?;
+    origin::check_ids(context, &snapshot, from, target).await?;
     // The lock keeps the data from being sent to another node meanwhile, for a move or a periodic copy.
     let lock = context.volumes.lock(target.as_str()).await;
     let suffix = leftover_data_name("", context.clock.now().wall);
@@ -157,7 +158,8 @@ impl Restore<'_> {
         let advertised = async {
             let users = mounting_container_names(self.context, self.target, &[]).await;
             let users = users.map_err(|error| error.to_string())?;
-            let request = VolumeRequest::Restored(self.target.to_string());
+            let replicas = origin::replicas_of(self.snapshot);
+            let request = VolumeRequest::Restored { volume: self.target.to_string(), replicas };
             let response = self.context.node.request(Request::Volume(Box::new(request))).await;
             response.map(|_| users).map_err(|refusal| refusal.to_string())
         };

@@ -7,7 +7,7 @@ use fizz_model::WallTime;
 use fizz_node::BackupSource;
 use fizz_storage::restic::{Mark, Restic, Snapshot};
 
-use super::{context::Context, error::BackupError};
+use super::{context::Context, error::BackupError, origin};
 
 /// The snapshots of a volume or path. Those of a group's volume are the snapshots of all its members.
 pub(super) async fn list(
@@ -40,6 +40,20 @@ pub(super) async fn choose(
 ) -> Result<(Snapshot, Option<String>), BackupError> {
     let mut snapshots = list(context, restic, source).await?;
     let Some(requested) = requested else {
+        let has_any = !snapshots.is_empty();
+        origin::retain_one_directory(
+            &mut snapshots,
+            &origin::directories_of(context, source),
+            &context.node_name,
+        );
+        if has_any && snapshots.is_empty() {
+            return Err(BackupError::Other(format!(
+                "`{source}` has a directory on each of several nodes, and no backup is known to belong on {}; specify a \
+                 snapshot from `fizz volume backups {source}`",
+                context.node_name
+            )));
+        }
+
         restic.inspect(&mut snapshots, Duration::ZERO).await;
         check_order(&snapshots, source, context.clock.now().wall)?;
         return newest_with_data(&snapshots, source);

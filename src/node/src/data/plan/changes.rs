@@ -95,8 +95,8 @@ impl Planner<'_> {
             subject: describe_data(&remount.key.name, &remount.record.kind),
             message: format!(
                 "is mounted at {} instead of {}; {} starts empty unless it looks for its data there",
-                describe_place(remount.to),
-                describe_place(remount.from),
+                describe_place(&remount.to),
+                describe_place(&remount.from),
                 remount.service.name
             ),
             last_backup: remount.record.backup.last_success,
@@ -260,7 +260,7 @@ impl Planner<'_> {
                 effect: DataEffect::Anonymous,
                 subject: format!("anonymous volume at {}", mount.target),
                 message: format!(
-                    "{} starts without it if its node dies; give it a name, or mark it with `x-fizz.disposable`",
+                    "ties {} to its node once it has data, and can't move; give it a name, or mark it with `x-fizz.disposable`",
                     spec.name
                 ),
                 last_backup: None,

@@ -10,9 +10,18 @@ use fizz_model::{
 
 use super::{
     planner::{PlannedServices, Planner},
-    remounts::{Remount, data_name, is_same, mounts_of, subpath},
+    remounts::Remount,
 };
-use crate::{Now, data::anonymous::anonymous_volumes, notices, projects::definition, store::Store};
+use crate::{
+    Now,
+    data::{
+        anonymous::anonymous_volumes,
+        places::{data_name, places_of},
+    },
+    notices,
+    projects::definition,
+    store::Store,
+};
 
 /// A service that is going to start without data that it has used, and that still exists.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +36,7 @@ pub(crate) struct EmptyStart {
 pub(crate) fn empty_starts(store: &Store, planned: &PlannedServices<'_>) -> BTreeSet<EmptyStart> {
     let planner = Planner::new(store, planned);
     let remounts = planner.remounts().into_iter().filter(|remount| {
-        !remount.from.read_only
+        remount.was_written
             && !is_likely_file(remount.key, remount.record)
             && !remount.is_configured()
             && !planner.returns_to_earlier_place(remount)
@@ -70,13 +79,12 @@ impl Planner<'_> {
     /// Whether an earlier version of the project had the data at the new path, as when a mistake is undone.
     fn returns_to_earlier_place(&self, remount: &Remount<'_>) -> bool {
         let name = &remount.service.name;
-        let data = data_name(remount.to, self.planned.project).unwrap_or_default();
         self.store.state.revisions_of(&self.planned.project.name).any(|(_, revision)| {
             let Some(template) = revision.services.get(name) else { return false };
             let services = [(name.clone(), &*template.definition)].into_iter();
             definition::decode_deployment(&revision.model, services).is_ok_and(|project| {
                 let mut specs = project.services.values();
-                specs.any(|spec| mounts_of(spec, &project, &data).any(|it| is_same(it, remount.to)))
+                specs.any(|spec| places_of(spec, &project, &remount.name).contains(&remount.to))
             })
         })
     }
@@ -184,12 +192,12 @@ impl Remount<'_> {
     fn is_configured(&self) -> bool {
         let from = &self.from.target;
         let to = &self.to.target;
-        let before = settings(self.before);
+        let before = self.before.map(settings).unwrap_or_default();
         let follows = |new: &&str| {
             new.trim_end_matches('/').ends_with(to.as_str())
                 || before.iter().any(|old| old.replace(from, to) == **new)
         };
-        subpath(self.from) == subpath(self.to)
+        self.from.subpath == self.to.subpath
             && settings(self.service).difference(&before).any(follows)
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use fizz_cluster::state::ServiceRecord;
-use fizz_model::{NodeId, ServiceKey, ServiceName, Slot, spec::PullPolicy};
+use fizz_model::{LocalResource, NodeId, ServiceKey, ServiceName, Slot, spec::PullPolicy};
 use fizz_scheduler::{
     self as scheduler, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image_key,
 };
@@ -154,6 +154,39 @@ pub(crate) fn choose_nodes_for_external_volumes(
                 if !spec.deploy.mode.is_global() {
                     set_target_node(decisions, &spec.name, node);
                 }
+            }
+        }
+    }
+}
+
+/// Has the services that get a new volume of a plugin start on one node. Whether the plugin keeps the volume on that node is
+/// known only once it has created it.
+pub(crate) fn choose_nodes_for_plugin_volumes(
+    store: &Store,
+    parsed: &ParsedProject,
+    decisions: &mut [ServiceDecision],
+) {
+    if !store.cluster.is_joined() {
+        return;
+    }
+    let deployed = store.projects.get(&parsed.spec.name);
+    for volume in
+        parsed.spec.volumes.values().filter(|volume| volume.has_plugin() && !volume.external)
+    {
+        let resource = LocalResource::PluginVolume(&volume.name).to_string();
+        let is_user = |rules: &PlacementRules| rules.plugin_volumes().contains(&resource);
+        let exists = store.node_cache.nodes_with_data_or_image(&resource).next().is_some()
+            || deployed.is_some_and(|deployed| deployed.rules.values().any(is_user));
+        if exists {
+            continue;
+        }
+
+        let replicated = parsed.spec.services.values().filter(|spec| !spec.deploy.mode.is_global());
+        let users = replicated.filter(|spec| parsed.rules.get(&spec.name).is_some_and(is_user));
+        let users: Vec<ServiceName> = users.map(|spec| spec.name.clone()).collect();
+        if let Some(node) = first_node(store, parsed, &users) {
+            for service in &users {
+                set_target_node(decisions, service, node);
             }
         }
     }

@@ -4,6 +4,7 @@
 pub(crate) mod changes;
 pub(crate) mod empty_starts;
 pub(crate) mod existing;
+pub(crate) mod layouts;
 pub(crate) mod location;
 pub(crate) mod new_replicas;
 pub(crate) mod planner;

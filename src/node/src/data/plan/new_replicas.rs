@@ -90,6 +90,13 @@ fn new_replica_volumes(
     changes.collect()
 }
 
+/// Whether a replica without data gets the directory of the others when its service is deployed again.
+pub(super) fn shares_after_down(store: &Store, before: &Directories<'_>) -> bool {
+    before.bindings.taken.len() < before.bindings.bound.len()
+        || store.state.members().count() == 1
+        || (before.nodes.len() == 1 && before.data.iter().all(|data| data.kind == DataKind::Path))
+}
+
 struct Planner<'a> {
     store: &'a Store,
     parsed: &'a ParsedProject,
@@ -131,12 +138,7 @@ impl Planner<'_> {
     fn is_added(&self, slot: Slot) -> bool {
         match self.replicas_before {
             Some(before) => slot.0 > before,
-            None => {
-                self.before.bindings.taken.len() < self.before.bindings.bound.len()
-                    || self.store.state.members().count() == 1
-                    || (self.before.nodes.len() == 1
-                        && self.before.data.iter().all(|data| data.kind == DataKind::Path))
-            }
+            None => shares_after_down(self.store, &self.before),
         }
     }
 
@@ -157,8 +159,16 @@ impl Planner<'_> {
             });
         }
         let may_share = |slot: Slot| is_scaled || self.is_first_placement() || self.is_added(slot);
-        // One directory is shared, as with Docker Compose. Replicas with separate directories first get the unclaimed
-        // ones, and then the free nodes.
+        if let Some(node) = self.node_for_all(record) {
+            // A replica that does not fit there waits, as it would start empty anywhere else.
+            record
+                .target_nodes
+                .extend(new.iter().filter(|slot| may_share(**slot)).map(|slot| (*slot, node)));
+            return;
+        }
+
+        // Replicas that the file keeps apart share one directory as far as they fit. Those with separate directories first
+        // get the unclaimed ones, and then the free nodes.
         let rounds: &[NewReplicas] = if self.before.nodes.len() <= 1 {
             &[NewReplicas::MayShare, NewReplicas::Separate]
         } else {
@@ -180,6 +190,24 @@ impl Planner<'_> {
                     record.target_nodes.entry(slot).or_insert(node);
                 }
             }
+        }
+    }
+
+    /// The node whose directory all replicas use, as with Docker Compose: the only one that the service has, or that its
+    /// first replica is going to get. `None` if it has several, or if the file keeps the replicas apart.
+    fn node_for_all(&self, record: &ServiceRecord) -> Option<NodeId> {
+        if self.parsed.rules.get(&self.key.service)?.keeps_apart(record.replicas) {
+            return None;
+        }
+        match self.before.nodes.len() {
+            0 if self.replicas_before.is_some_and(|before| before <= 1) => {
+                let alone = ServiceRecord { replicas: 1, ..record.clone() };
+                let placed =
+                    self.place(std::slice::from_ref(self.key), &alone, NewReplicas::MayShare);
+                placed.first().map(|(_, node)| *node)
+            }
+            1 => self.before.nodes.first().copied(),
+            _ => None,
         }
     }
 

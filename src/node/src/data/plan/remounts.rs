@@ -1,26 +1,31 @@
 //! Compares where services had their used data with where a deployment mounts it. A program that does not find its data
 //! at the usual path starts empty, and looks healthy.
 
-use std::path::Path;
-
-use fizz_cluster::state::{DataKey, DataRecord};
-use fizz_compose::lexical;
+use fizz_cluster::state::{DataKey, DataRecord, MountPlace};
 use fizz_model::{
     ServiceName,
-    spec::{Mount, MountKind, ProjectSpec, ServiceSpec, VolumeSpec, replica_of_volume},
+    spec::{ProjectSpec, ServiceSpec, VolumeSpec, replica_of_volume},
 };
 
 use super::planner::{PlannedServices, Planner};
+use crate::data::{
+    places::{data_name, mounts_of, place_of, places_of},
+    users::data_of,
+};
 
 /// Used data that a service gets at another path than before.
 pub(super) struct Remount<'a> {
     pub(super) service: &'a ServiceSpec,
-    /// The service's deployed spec, or that under its former name.
-    pub(super) before: &'a ServiceSpec,
+    /// The service's deployed spec, or that under its former name. `None` after `fizz down`.
+    pub(super) before: Option<&'a ServiceSpec>,
     pub(super) key: &'a DataKey,
     pub(super) record: &'a DataRecord,
-    pub(super) from: &'a Mount,
-    pub(super) to: &'a Mount,
+    /// The data's name in the project. That of a `per_replica` volume lacks the replica's number.
+    pub(super) name: String,
+    pub(super) from: MountPlace,
+    pub(super) to: MountPlace,
+    /// Whether the service has written to the data.
+    pub(super) was_written: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -32,8 +37,7 @@ impl<'a> Planner<'a> {
             for (deployed, before) in self.specs_before(service) {
                 for from in &before.container.mounts {
                     let Some(name) = data_name(from, deployed) else { continue };
-                    let is_kept =
-                        |spec| mounts_of(spec, project, &name).any(|to| is_same(from, to));
+                    let is_kept = |spec| places_of(spec, project, &name).contains(&place_of(from));
                     // A renamed service has no name in common with its successor, so any service may be that.
                     let is_renamed = before.name != service.name;
                     if is_kept(service) || (is_renamed && self.planned.specs().any(is_kept)) {
@@ -43,13 +47,44 @@ impl<'a> Planner<'a> {
                     let used = self.intact_data(&name, deployed);
                     remounts.extend(used.map(|(key, record)| Remount {
                         service,
-                        before,
+                        before: Some(before),
                         key,
                         record,
-                        from,
-                        to,
+                        name: name.clone(),
+                        from: place_of(from),
+                        to: place_of(to),
+                        was_written: !from.read_only,
                     }));
                 }
+            }
+            if self.store.state.services().get(&self.planned.key(&service.name)).is_none() {
+                remounts.extend(self.remounts_after_down(service));
+            }
+        }
+        remounts
+    }
+
+    /// The same for a service that is not deployed. The records of its data tell where it had that.
+    fn remounts_after_down(&self, service: &'a ServiceSpec) -> Vec<Remount<'a>> {
+        let project = self.planned.project;
+        let mut remounts = vec![];
+        for data in data_of(service, project) {
+            let places = places_of(service, project, &data.name);
+            let Some(to) = places.first() else { continue };
+            let own =
+                self.intact_data(&data.name, project).filter(|(_, it)| it.project == project.name);
+            for (key, record) in own {
+                let Some(earlier) = record.places.get(&service.name) else { continue };
+                remounts.extend(earlier.difference(&places).map(|from| Remount {
+                    service,
+                    before: None,
+                    key,
+                    record,
+                    name: data.name.clone(),
+                    from: from.clone(),
+                    to: to.clone(),
+                    was_written: data.is_written,
+                }));
             }
         }
         remounts
@@ -97,42 +132,10 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Where a container finds a mount's data, as text for users.
-pub(super) fn describe_place(mount: &Mount) -> String {
-    match subpath(mount) {
-        Some(subpath) => format!("{} (subpath {subpath})", mount.target),
-        None => mount.target.clone(),
+/// Where a container finds data, as text for users.
+pub(super) fn describe_place(place: &MountPlace) -> String {
+    match &place.subpath {
+        Some(subpath) => format!("{} (subpath {subpath})", place.target),
+        None => place.target.clone(),
     }
-}
-
-/// The name under which the data of a mount is recorded, if it has one.
-pub(super) fn data_name(mount: &Mount, project: &ProjectSpec) -> Option<String> {
-    match &mount.kind {
-        MountKind::Bind(bind) => Some(lexical::clean(&bind.source)),
-        MountKind::Volume { name, .. } => {
-            let volume = project.volumes.get(name.as_ref()?)?;
-            Some(volume.bind_source().map_or_else(|| volume.name.clone(), lexical::clean))
-        }
-        MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
-    }
-}
-
-pub(super) fn mounts_of<'a: 'n, 'n>(
-    spec: &'a ServiceSpec,
-    project: &'n ProjectSpec,
-    name: &'n str,
-) -> impl Iterator<Item = &'a Mount> + use<'a, 'n> {
-    let mounts = spec.container.mounts.iter();
-    mounts.filter(move |mount| data_name(mount, project).as_deref() == Some(name))
-}
-
-pub(super) fn subpath(mount: &Mount) -> Option<&str> {
-    match &mount.kind {
-        MountKind::Volume { subpath, .. } => subpath.as_deref(),
-        MountKind::Bind(_) | MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
-    }
-}
-
-pub(super) fn is_same(a: &Mount, b: &Mount) -> bool {
-    Path::new(&a.target) == Path::new(&b.target) && subpath(a) == subpath(b)
 }

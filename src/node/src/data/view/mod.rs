@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | Does the data of some services exist already, and on which node? | [`DataView::home`] | [`Home`] |
 //! | Which directory belongs to which replica? | [`DataView::directories`] | [`Directories`], [`Layout`] |
+//! | Which replicas stay with an anonymous volume? | [`DataView::anonymous_ties`] | The volumes of each |
 //! | May a replica start on a node? | [`DataView::needs`] | [`waits::DataWait`] |
 //! | Does another node own the data, or is it moving? | [`DataView::owned_data`] | [`Barrier`] |
 //! | Does data still need one owner? | [`DataView::owner_reason`] | [`owners::OwnerReason`] |
@@ -11,6 +12,7 @@
 //! The answers follow from the replicated state and from which nodes are alive, so all nodes get the same ones. That
 //! includes nodes of the previous release: a change of an answer that placement uses needs a feature.
 
+mod anonymous;
 mod directories;
 mod homes;
 mod owners;

@@ -139,16 +139,22 @@ impl DataNeeds<'_> {
         names
             .find_map(|name| self.wait_for(&name, node))
             .or_else(|| self.wait_for_directory(slot, node))
-            .or_else(|| self.wait_for_anonymous(slot?, node?))
+            .or_else(|| self.wait_for_anonymous(slot?, node))
     }
 
-    /// The loss of an anonymous volume that a replica has on a node.
-    fn wait_for_anonymous(&self, slot: Slot, node: NodeId) -> Option<DataWait> {
+    /// The loss of an anonymous volume that a replica has on a node. Without a node: of one that it is bound to.
+    fn wait_for_anonymous(&self, slot: Slot, node: Option<NodeId>) -> Option<DataWait> {
         if self.store.state.services().get(self.service)?.renew_volumes {
             return None;
         }
+        let nodes: Vec<NodeId> = match node {
+            Some(node) => vec![node],
+            None => {
+                self.bindings?.bound.get(&slot)?.iter().flat_map(|it| &it.nodes).copied().collect()
+            }
+        };
         anonymous_volumes(self.store, self.service)
-            .filter(|volume| volume.slot == slot && volume.key.node == node)
+            .filter(|volume| volume.slot == slot && nodes.contains(&volume.key.node))
             .find_map(|volume| self.wait_for_lost(volume.key))
     }
 

@@ -38,6 +38,11 @@ pub(crate) struct VolumeGroup {
 }
 
 impl VolumeGroup {
+    /// Whether this replica of its services uses the data.
+    pub(super) fn includes(&self, slot: Slot) -> bool {
+        self.replica.is_none_or(|replica| replica == slot)
+    }
+
     /// The services that use the data, or must share a node with one that does.
     pub(crate) fn services(&self) -> impl Iterator<Item = ServiceKey> + '_ {
         self.colocation_groups.iter().flat_map(|(project, services)| keys(project, services))
@@ -299,8 +304,8 @@ pub(super) fn check_destination(
         let records = keys(project, services)
             .filter_map(|key| Some((key.clone(), store.state.services().get(&key)?.clone())));
         let placement = simulate_placement(store, parsed, records.collect(), &table, now);
-        let is_moved = |slot: Slot| group.replica.is_none_or(|replica| replica == slot);
-        if let Some(slot) = placement.unplaced.iter().find(|unplaced| is_moved(unplaced.slot)) {
+        if let Some(slot) = placement.unplaced.iter().find(|unplaced| group.includes(unplaced.slot))
+        {
             let rejection = slot.rejections.iter().find(|(node, _)| *node == to);
             let reason = rejection.map(|(_, rejection)| format!(": {rejection}"));
             let service = &slot.service;

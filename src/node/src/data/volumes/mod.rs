@@ -29,6 +29,8 @@ use task_list::VolumeTasks;
 #[derive(Debug, Default)]
 pub(crate) struct VolumeController {
     tasks: VolumeTasks,
+    /// Whether the daemon is about to stop. A standby copy made now would lack the writes until the machine is off.
+    is_shutting_down: bool,
 }
 
 impl VolumeController {

@@ -14,8 +14,8 @@ use fizz_model::{NodeId, WallTime};
 use super::{
     VolumeController,
     colocated::{
-        check_destination, check_other_users, is_any_lost, is_any_reverting, records_for,
-        update_volumes, volume_group, write_volumes,
+        VolumeGroup, check_destination, check_other_users, is_any_lost, is_any_reverting,
+        records_for, update_volumes, volume_group, write_volumes,
     },
     standby_specs::{standby_spec_of, standby_specs},
     standby_status::record_handover,
@@ -23,6 +23,7 @@ use super::{
 use crate::{
     Now, Refusal, Response,
     data::{
+        anonymous::{anonymous_volumes, explain_tie},
         loss::explain_loss,
         records::{data_key, take_over_data},
     },
@@ -90,6 +91,7 @@ impl VolumeController {
         }
         check_majority(store, &group.volumes)?;
         check_other_users(store, &group)?;
+        check_anonymous_volumes(store, &group)?;
         check_destination(store, &group, (store.me, to), now)?;
         let new_move = VolumeMove {
             from: store.me,
@@ -193,7 +195,22 @@ fn check_move(store: &mut Store, volumes: &[String], to: NodeId, now: Now) -> Re
         return Err("the services' volumes changed during the move".to_owned());
     }
     check_majority(store, volumes)?;
+    check_anonymous_volumes(store, &group)?;
     check_destination(store, &group, (store.me, to), now)
+}
+
+/// Checks that no replica that would move has data in an anonymous volume, which would stay behind.
+fn check_anonymous_volumes(store: &Store, group: &VolumeGroup) -> Result<(), String> {
+    for service in group.services() {
+        let mut volumes = anonymous_volumes(store, &service);
+        let left_behind = volumes.find(|volume| {
+            volume.key.node == store.me && volume.record.is_needed() && group.includes(volume.slot)
+        });
+        if let Some(volume) = left_behind {
+            return Err(explain_tie(store, &service, &volume));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that no majority of the nodes is out of reach. It may fail over to a standby copy, which overrules the move.

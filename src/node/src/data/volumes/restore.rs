@@ -1,14 +1,17 @@
 //! Makes this node the owner of a volume or host path that it has restored from a backup, or that a user has told it to
 //! adopt.
 
+use std::collections::BTreeSet;
+
 use fizz_cluster::state::{Term, VolumeRecord};
 use fizz_compose::lexical;
 use fizz_model::ProjectName;
 
 use super::colocated::write_volumes;
 use crate::{
-    Now, Refusal, Response,
+    Now, Refusal, Replica, Response,
     data::{
+        bindings::bind_restored,
         records::data_key,
         requests::{adopt_data, check_adoption, take_over_restored_data},
     },
@@ -19,6 +22,7 @@ use crate::{
 pub(super) fn volume_restored(
     store: &mut Store,
     volume: &str,
+    replicas: &BTreeSet<Replica>,
     now: Now,
 ) -> Result<Response, Refusal> {
     let specs = store.projects.iter().flat_map(|(_, parsed)| parsed.spec.volumes.values());
@@ -27,13 +31,19 @@ pub(super) fn volume_restored(
         .find_map(|spec| spec.bind_source())
         .map(lexical::clean);
     if let Some(path) = path {
-        take_over_restored(store, &path, now)?;
+        take_over_restored(store, &path, replicas, now)?;
     }
-    take_over_restored(store, volume, now)
+    take_over_restored(store, volume, replicas, now)
 }
 
-fn take_over_restored(store: &mut Store, volume: &str, now: Now) -> Result<Response, Refusal> {
+fn take_over_restored(
+    store: &mut Store,
+    volume: &str,
+    replicas: &BTreeSet<Replica>,
+    now: Now,
+) -> Result<Response, Refusal> {
     become_owner(store, volume, now)?;
+    bind_restored(store, volume, replicas, now);
     take_over_restored_data(store, volume, now);
     Ok(Response::Done)
 }

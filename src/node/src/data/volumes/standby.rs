@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::VolumeRecord;
+use fizz_cluster::state::{DataCondition, VolumeRecord};
 use fizz_model::{NodeId, NodeState, WallTime, spec::StandbyCopySpec};
 
 use super::{
@@ -88,9 +88,23 @@ impl VolumeController {
         });
         let unwanted: Vec<String> = unwanted.map(|(name, _)| name.clone()).collect();
         for volume in unwanted {
-            end_copies(store, agent, &volume, None, now);
+            if awaits_its_services(store, &volume) {
+                record_stops(store, agent, &volume, now);
+            } else {
+                end_copies(store, agent, &volume, None, now);
+            }
         }
     }
+}
+
+/// Whether this node has copied data that no service mounts for now, as after `fizz down`. Its copies stay until the data is
+/// deleted, or is deployed without them.
+fn awaits_its_services(store: &Store, volume: &str) -> bool {
+    let has_copies = store.state.volume(volume).is_some_and(|record| !record.standby.is_empty());
+    let data = store.state.data(volume, store.me);
+    has_copies
+        && data.is_some_and(|data| data.condition != DataCondition::Released)
+        && !store.projects.is_needed(volume)
 }
 
 /// Drops the holders of a volume, if this node owns it. `failure` says why it can't have the copies that it asks for.

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use fizz_cluster::state::{
     Change, ContainerRecord, DataKey, EncodingVersion, Feature, StandbyRecord,
 };
-use fizz_model::NodeId;
+use fizz_model::{Millis, NodeId};
 
 use super::colocated::{advertises, is_stopped, own_containers_of, volume_group};
 use crate::{
@@ -51,6 +51,20 @@ pub(super) fn record_stops(store: &mut Store, agent: &ContainerAgent, volume: &s
         standby.is_idle |= is_idle;
         standby.owned_since = record.since;
         standby.is_handed_over = false;
+    });
+}
+
+/// Makes the copies of this node's data outdated, as its daemon stops on purpose and will not copy the remaining writes. The
+/// services then wait for this node, instead of failing over without these writes.
+pub(super) fn record_shutdown(store: &mut Store, now: Now) {
+    let copied =
+        store.state.volumes().filter(|(_, it)| it.owner == store.me && !it.standby.is_empty());
+    let volumes: Vec<String> = copied.map(|(name, _)| name.clone()).collect();
+    update(store, &volumes, now, |standby| {
+        // The last copy of stopped services has every write.
+        if !standby.is_idle {
+            standby.cutoff = standby.cutoff.max(now.wall + Millis(1));
+        }
     });
 }
 

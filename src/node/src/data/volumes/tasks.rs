@@ -27,7 +27,7 @@ use super::{
         notify, remove_obsolete_snapshots, snapshot_expired, snapshot_finished, snapshot_tasks,
     },
     standby::{refresh_finished, refresh_tasks},
-    standby_status::{record_own_obstacle, remove_obsolete_standby_records},
+    standby_status::{record_own_obstacle, record_shutdown, remove_obsolete_standby_records},
 };
 use crate::{
     Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask,
@@ -52,7 +52,9 @@ impl VolumeController {
     ) -> Result<Response, Refusal> {
         match request {
             VolumeRequest::Move { volume, to } => return self.start_move(store, &volume, to, now),
-            VolumeRequest::Restored(volume) => return volume_restored(store, &volume, now),
+            VolumeRequest::Restored { volume, replicas } => {
+                return volume_restored(store, &volume, &replicas, now);
+            }
             VolumeRequest::Adopt { volume, project } => return adopt(store, &volume, project, now),
             VolumeRequest::AdoptStandbyCopy(volume) => {
                 check_adoption(store, &volume)?;
@@ -74,6 +76,10 @@ impl VolumeController {
             }
             VolumeRequest::Bootstrap(volume) => force_bootstrap(store, &volume, now)?,
             VolumeRequest::Reset { volume, node } => return reset(store, &volume, node, now),
+            VolumeRequest::ShuttingDown => {
+                self.is_shutting_down = true;
+                record_shutdown(store, now);
+            }
             VolumeRequest::BackupStatus { volume, status } => {
                 set_backup_status(store, &volume, status, now)
             }
@@ -139,7 +145,9 @@ impl VolumeController {
         tasks.extend(revert_tasks(store, agent));
         for (name, record) in store.state.volumes() {
             tasks.extend(group_task(store, agent, name, record));
-            tasks.extend(refresh_tasks(store, name, record));
+            if !self.is_shutting_down {
+                tasks.extend(refresh_tasks(store, name, record));
+            }
             tasks.extend(self.failover_check(store, name, record));
             tasks.extend(cleanup_task(store, name, record));
         }

@@ -95,7 +95,13 @@ fn a_completed_migration_does_not_run_again_where_its_data_goes() {
     cluster.power_off(0);
     cluster.advance(60_000);
     cluster.add_volume(1, "shop_data");
-    cluster.request(1, Request::Volume(Box::new(VolumeRequest::Restored("shop_data".to_owned()))));
+    cluster.request(
+        1,
+        Request::Volume(Box::new(VolumeRequest::Restored {
+            volume: "shop_data".to_owned(),
+            replicas: [].into(),
+        })),
+    );
     assert_only_web_has_moved(&mut cluster);
     cluster.boot(0);
     assert_only_web_has_moved(&mut cluster);

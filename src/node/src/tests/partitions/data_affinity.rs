@@ -199,7 +199,13 @@ fn a_target_node_does_not_start_a_replica_empty_beside_unclaimed_data() {
     cluster.request(0, Request::Deploy(Box::new(request)));
     cluster.advance(6_000);
     assert!(cluster.view(0).state.services().iter().all(|(_, it)| it.target_nodes.len() == 1));
-    cluster.request(2, Request::Volume(Box::new(VolumeRequest::Restored(PATHS[0].to_owned()))));
+    cluster.request(
+        2,
+        Request::Volume(Box::new(VolumeRequest::Restored {
+            volume: PATHS[0].to_owned(),
+            replicas: [].into(),
+        })),
+    );
     cluster.advance(60_000);
     assert_eq!(cluster.start_count(), 1, "{}", cluster.describe());
     assert!(cluster.stuck_reasons(0).contains(PATHS[1]), "{}", cluster.stuck_reasons(0));

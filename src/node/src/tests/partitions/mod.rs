@@ -8,6 +8,7 @@ mod health_checks;
 mod cluster;
 mod completed;
 mod data_affinity;
+mod data_ties;
 mod group_data;
 mod groups;
 mod image_copies;

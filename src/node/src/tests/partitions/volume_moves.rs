@@ -70,7 +70,13 @@ fn a_service_of_a_dead_node_starts_where_its_bound_volume_is_restored() {
     cluster.power_off(0);
     cluster.advance(60_000);
     assert_eq!(cluster.running(), <[usize; 0]>::default());
-    cluster.request(1, Request::Volume(Box::new(VolumeRequest::Restored("shop_data".to_owned()))));
+    cluster.request(
+        1,
+        Request::Volume(Box::new(VolumeRequest::Restored {
+            volume: "shop_data".to_owned(),
+            replicas: [].into(),
+        })),
+    );
     cluster.advance(60_000);
     assert_eq!(cluster.running(), [1], "{}", cluster.stuck_reasons(1));
 }

@@ -5,7 +5,9 @@ use fizz_model::NodeId;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use crate::{DeployRequest, NodeInventory, Request, Response, VolumeAction, VolumeRequest};
+use crate::{
+    DeployRequest, DownRequest, NodeInventory, Request, Response, VolumeAction, VolumeRequest,
+};
 
 fn service(volume: &str, network_mode: &str, replicas: u32) -> Value {
     json!({
@@ -258,4 +260,61 @@ fn the_plan_says_why_new_replicas_cannot_use_other_nodes() {
     assert!(plan.contains(&format!("{KEPT} n{other} has not set its copy aside")), "{plan}");
     let (plan, _) = plan_after(|cluster, holder| cluster.power_off(holder));
     assert!(plan.contains(&format!("{KEPT} a standby node has died")), "{plan}");
+}
+
+/// A cluster in which the cache's volume has a complete standby copy, and the index of the node with that.
+fn cluster_with_complete_copy() -> (Cluster, usize) {
+    let [_, (mut cluster, holder)] = clusters_with_copies();
+    finish_task(&mut cluster, 0, |action| matches!(action, VolumeAction::Refresh { .. }));
+    cluster.advance(5_000);
+    assert_eq!(copies_of_cache(&cluster, holder), [false]);
+    (cluster, holder)
+}
+
+/// For each complete copy of the cache's volume, whether it is outdated.
+fn copies_of_cache(cluster: &Cluster, node: usize) -> Vec<bool> {
+    let state = cluster.view(node).base.state;
+    let copies = state.volume("shop_cache").into_iter().flat_map(|it| state.standby_copies(it));
+    copies.map(|copy| copy.is_outdated).collect()
+}
+
+#[test]
+fn standby_copies_stay_after_down_until_their_volume_is_deleted() {
+    let (mut cluster, holder) = cluster_with_complete_copy();
+    let down = |volumes| {
+        let project = "shop".parse().unwrap();
+        Request::Down(DownRequest { project, services: vec![], volumes, images: None, grace: None })
+    };
+    cluster.request(0, down(false));
+    cluster.advance(120_000);
+    assert_eq!((cluster.service_count(), copies_of_cache(&cluster, holder)), (0, vec![true]));
+
+    up(&mut cluster, service("cache", "none", 1), &json!({"standby": {"every": "5m"}}));
+    cluster.advance(60_000);
+    assert_eq!(copies_of_cache(&cluster, holder), [true]);
+    cluster.request(0, down(true));
+    cluster.advance(120_000);
+    assert_eq!(copies_of_cache(&cluster, holder), [false; 0]);
+}
+
+#[test]
+fn no_copy_takes_over_from_a_node_that_was_shut_down() {
+    let (mut cluster, holder) = cluster_with_complete_copy();
+    cluster.response(0, Request::Volume(Box::new(VolumeRequest::ShuttingDown)));
+    cluster.advance(2_000);
+    let tasks = cluster.view(0).base.volume_tasks;
+    assert!(!tasks.iter().any(|it| matches!(it.action, VolumeAction::Refresh { .. })), "{tasks:?}");
+    cluster.power_off(0);
+    cluster.advance(60_000);
+    finish_task(&mut cluster, holder, |action| {
+        matches!(action, VolumeAction::CheckFailover { .. })
+    });
+    cluster.advance(10_000);
+    assert_eq!((cluster.running(), copies_of_cache(&cluster, holder)), (vec![], vec![true]));
+
+    cluster.boot(0);
+    cluster.advance(60_000);
+    assert_eq!(cluster.running(), [0, 0]);
+    finish_task(&mut cluster, 0, |action| matches!(action, VolumeAction::Refresh { .. }));
+    assert_eq!(copies_of_cache(&cluster, 0), [false]);
 }
