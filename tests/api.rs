@@ -11,6 +11,8 @@ mod access_routes;
 mod backups;
 #[path = "api/client.rs"]
 mod client;
+#[path = "api/consent.rs"]
+mod consent;
 #[path = "api/deployer.rs"]
 mod deployer;
 #[path = "api/disclosure.rs"]

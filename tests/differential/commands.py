@@ -14,6 +14,7 @@ import sys
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -48,7 +49,10 @@ def compare_step(sequence: Sequence, command: Command, projects: list[Project], 
     # A dry run must change nothing. Compose's own can wait for ever for a container that it has not started.
     def run(project: Project):
         is_left_out = "--dry-run" in command.before and project is projects[0]
-        return project.run(*(["version"] if is_left_out else command.words(project.name)))
+        # Compose never asks about data.
+        asks = project is not projects[0] and command.verb in ("up", "create", "run", "scale", "down")
+        confirmed = replace(command, options=("--yes", *command.options)) if asks else command
+        return project.run(*(["version"] if is_left_out else confirmed.words(project.name)))
 
     with ThreadPoolExecutor() as threads:
         results = list(threads.map(run, projects))

@@ -139,19 +139,19 @@ class Installation(Premises):
     def try_version(self, version: Version) -> Result:
         """Runs `up` with a version that the operator does not mean to keep."""
         self.edit_file(version)
-        result = self.fizz.attempt("up", "--wait")
+        result = self.fizz.attempt("up", "--wait", "--yes")
         self.edit_file(self.version)
         return result
 
     def deploy(self, version: Version, *options: str, node: str = "") -> None:
         self.edit_file(version)
         self.version = version
-        self.fizz.must("up", "--wait", *options, node=node)
+        self.fizz.must("up", "--wait", "--yes", *options, node=node)
 
     def roll_back_to(self, number: int) -> None:
         """Undoes the update after this version of the history. If the version kept crashing, the operator must name it."""
         is_marked = any(it["version"] == number and it.get("result") == "crashing" for it in self.cluster.history())
-        self.fizz.must("-p", self.project, "rollback", *([self.project, number] if is_marked else []))
+        self.fizz.must("-p", self.project, "rollback", "--yes", *([self.project, number] if is_marked else []))
 
     def deploy_without_data(self, version: Version) -> None:
         """Starts again after the operator has deleted the volumes."""

@@ -71,7 +71,7 @@ def repair(shop: Installation) -> None:
         for node in shop.fizz.query("nodes") or []:
             if node["availability"] != "open":
                 shop.fizz.attempt("uncordon", node["name"])
-        result = shop.fizz.attempt("up", "--wait", "--remove-orphans")
+        result = shop.fizz.attempt("up", "--wait", "--remove-orphans", "--yes")
         if result.status == 0:
             shop.has_fault = False
             shop.expect_version()

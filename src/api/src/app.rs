@@ -119,6 +119,8 @@ pub(super) struct App {
     pub(super) delivery: Option<Arc<dyn Delivery>>,
     /// Whether the request is that of a duty, and not of a user.
     pub(super) is_automatic: bool,
+    /// Whether the caller agrees to what the request does to data. A duty has its own rules for that.
+    has_consent: bool,
     /// The last measurements of this node's data.
     pub(super) disk_use: Arc<Mutex<DiskUse>>,
     /// Present if the client asks only for a plan.
@@ -150,6 +152,7 @@ impl App {
             projects,
             delivery: None,
             is_automatic: false,
+            has_consent: false,
             disk_use: Arc::default(),
             rehearsal: None,
             build_memory: None,
@@ -167,7 +170,7 @@ impl App {
             Rights::default(),
             Responders::default(),
         );
-        Self { is_automatic: true, ..app }
+        Self { is_automatic: true, has_consent: true, ..app }
     }
 
     /// The same state with other routes.
@@ -191,6 +194,16 @@ impl App {
     /// The state for a client that may see only these projects.
     pub(super) fn limited_to(self, projects: ProjectSelector) -> Self {
         Self { projects, ..self }
+    }
+
+    /// The state for a request whose caller has, or has not, agreed to what it does to data.
+    pub(super) fn with_consent(self, has_consent: bool) -> Self {
+        Self { has_consent, ..self }
+    }
+
+    /// Whether the request must be refused if it changes data. A plan changes nothing.
+    pub(super) fn lacks_consent(&self) -> bool {
+        !self.has_consent && !self.is_plan()
     }
 
     /// The state for a request that is only planned.
@@ -233,13 +246,16 @@ impl App {
 
     /// Sends a request to the node, and waits for its response. For a plan, the node only rehearses it.
     pub(super) async fn send_request(&self, request: Request) -> ApiResult<NodeResponse> {
+        self.check_consent(&request).await?;
+
         let Some(rehearsal) = &self.rehearsal else { return self.exchange(request).await };
         let response = self.exchange(Request::Rehearse(Box::new(request))).await;
         rehearsal.record(&response);
         response
     }
 
-    async fn exchange(&self, request: Request) -> ApiResult<NodeResponse> {
+    /// Sends a request as it is. Handlers use [`Self::send_request`].
+    pub(super) async fn exchange(&self, request: Request) -> ApiResult<NodeResponse> {
         let (reply, response) = oneshot::channel();
         let exchange = async {
             let sent = self.backend.requests.send(PendingRequest { request, reply }).await;

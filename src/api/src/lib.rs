@@ -11,6 +11,7 @@ mod access;
 mod app;
 mod audit;
 pub mod backend;
+mod consent;
 mod deploy;
 pub mod events;
 mod extract;

@@ -75,6 +75,9 @@ pub(super) enum ApiError {
     /// The request is not possible in the object's current state.
     #[error("{0}")]
     Conflict(String),
+    /// The request makes these changes to data, and its caller has not agreed to them.
+    #[error("nothing was changed, as nobody has confirmed these changes to data")]
+    Unconfirmed(Vec<String>),
     /// Containers of Docker Compose prevent the request.
     #[error("{detail}")]
     ComposeProject {
@@ -259,6 +262,7 @@ impl ApiError {
         let problems = if let Self::Refused(Refusal::Invalid(list))
         | Self::Invalid(list)
         | Self::NotReady(list)
+        | Self::Unconfirmed(list)
         | Self::LeavesProject { violations: list, .. }
         | Self::Ambiguous { candidates: list, .. } = self
         {
@@ -296,6 +300,7 @@ impl ApiError {
                 (S::BAD_GATEWAY, K::NodeUnreachable, "node unreachable", SEE_NODES.into())
             }
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "invalid state", CHECK_STATE.into()),
+            Self::Unconfirmed(_) => (S::CONFLICT, K::Unconfirmed, "not confirmed", SAY_YES.into()),
             Self::ComposeProject { hint, .. } => compose_problem(hint),
             Self::BackupFailed(_) | Self::History(_) => failed_problem(NO_HINT),
             Self::Hinted { hint, .. } => failed_problem(hint),
@@ -357,6 +362,7 @@ impl ApiError {
 
 // Hints: what a client can do about a problem.
 const SEE_DOCUMENT: &str = "see /v1/openapi.json for the valid requests";
+const SAY_YES: &str = "to confirm them, add `--yes`, or the header `fizz-yes: true`";
 const LONGER_ID: &str = "use a longer prefix of the id, or the full name";
 const ADD_NODE: &str = "specify the node with `--node` or `?node=`";
 const ADD_SCOPE: &str = "specify the scope with `--project`, `--service` or `?scope=`";

@@ -7,7 +7,11 @@ use fizz_client::{
 };
 use fizz_model::git::default_folder;
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use super::{
     edition::Edition,
@@ -32,6 +36,8 @@ pub(super) struct Invocation {
     pub(super) remote: Option<(Checkout, PathBuf)>,
     /// The plan, if this is a dry run.
     pub(super) rehearsal: Option<Rehearsal>,
+    /// Whether the user has said yes to the command's changes to data.
+    pub(super) has_consent: AtomicBool,
 }
 
 impl Invocation {
@@ -39,10 +45,24 @@ impl Invocation {
         self.rehearsal.is_some()
     }
 
+    /// The client for a request that may change data. It passes the user's answer on to the daemon.
+    pub(super) fn client_with_answer(&self) -> Client {
+        if self.has_consent.load(Relaxed) {
+            self.client.with_consent()
+        } else {
+            self.client.clone()
+        }
+    }
+
     /// Sends a request that changes something. A dry run adds it to the plan, and gets `None`.
     pub(super) async fn perform<T>(&self, change: Change<'_, T>) -> Result<Option<T>, CliError> {
         let Some(rehearsal) = &self.rehearsal else {
-            return change.await.map(Some);
+            let response = if self.has_consent.load(Relaxed) {
+                change.send_with_consent().await
+            } else {
+                change.await
+            };
+            return response.map(Some);
         };
         rehearsal.record(change.plan().await)?;
         Ok(None)

@@ -172,6 +172,7 @@ fn run_command(
         edition: definition.edition,
         remote: None,
         rehearsal,
+        has_consent: false.into(),
     };
     let result = runtime.block_on(async {
         invocation.fetch_remote_project().await?;

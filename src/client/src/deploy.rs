@@ -201,8 +201,8 @@ fn plan_boxed<'a: 'f, 'f>(
 /// Pulls and builds the images, and deploys. It returns once the daemon has stored the deployment, before the
 /// containers run; [`wait`](crate::wait()) follows them.
 ///
-/// It asks for no confirmation, as `fizz up --yes`. So check first whether the plan removes services, and whether its
-/// `data` says that a service loses access to its data.
+/// The daemon refuses a plan whose `data` [needs confirmation](fizz_wire::DataChange::needs_confirmation), unless the client
+/// [has consent](Client::with_consent). Services that the plan removes need none.
 pub async fn deploy(
     client: &Client,
     planned: PlannedDeployment<'_>,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fizz_io::http_client::ResponseBody;
 use fizz_wire::{
     frame,
-    header::{CONSOLE, DETACH, DETACH_BY_FRAME},
+    header::{CONSOLE, DETACH, DETACH_BY_FRAME, YES},
 };
 use futures_util::future::BoxFuture;
 use http_body_util::Full;
@@ -40,6 +40,8 @@ pub(crate) struct Call<'a> {
     pub(crate) body: Bytes,
     /// Whether the connection is to be upgraded to a session with a process.
     pub(crate) is_session: bool,
+    /// Whether the user has confirmed what the call does to data.
+    pub(crate) has_consent: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -67,6 +69,9 @@ impl Gateway<'_> {
                 .header(header::AUTHORIZATION, format!("Bearer {}", call.credential))
                 .header(CONSOLE, "published"),
         };
+        if call.has_consent {
+            request = request.header(YES, "true");
+        }
         if call.is_session {
             request = request
                 .header(header::CONNECTION, "Upgrade")

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, net::IpAddr, sync::Mutex, time::Duration};
 
 use fizz_io::lock;
-use fizz_wire::header::WARNING;
+use fizz_wire::header::{WARNING, YES};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use http_body_util::{BodyExt, Limited};
 use hyper::{
@@ -123,6 +123,7 @@ async fn call_api(
         path: head.uri.path_and_query().map_or("", |path| path.as_str()),
         body: body.to_bytes(),
         is_session: false,
+        has_consent: head.headers.get(YES).is_some_and(|value| value == "true"),
     };
     let (head, body) = gateway.call(call, browser).await?.into_parts();
     let mut response = Response::new(body.boxed_unsync());

@@ -95,7 +95,8 @@ async fn forward(gateway: Gateway<'_>, socket: &mut Socket, browser: IpAddr) -> 
     let is_session = session.is_some();
     let method = if is_session { Method::POST } else { Method::GET };
     let body = session.map(|body| body.to_string()).unwrap_or_default().into();
-    let call = Call { credential: &token, method, path: &path, body, is_session };
+    let call =
+        Call { credential: &token, method, path: &path, body, is_session, has_consent: false };
     let problem = match gateway.call(call, browser).await {
         Ok(response) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
             return forward_session(socket, http_client::upgrade(response).await?).await;

@@ -237,6 +237,8 @@ pub enum DataEffect {
     StartsEmpty,
     /// A service no longer gets it.
     LeftBehind,
+    /// It belongs to another project with the same services, and this one was given its own name.
+    Namesake,
     /// A second service or replica writes to it.
     SecondWriter,
     /// It is lost, so its services wait.

@@ -46,6 +46,27 @@ pub struct Data {
     pub backup_failure: Option<String>,
 }
 
+impl Data {
+    /// Whether it has content, and has been neither lost nor given up.
+    #[must_use]
+    pub fn is_intact(&self) -> bool {
+        self.used && matches!(self.state, DataState::Available | DataState::Unreachable)
+    }
+
+    /// Whether replicas leave it behind if the node with this id is drained. Only those can move that are not bound to it, and
+    /// whose service has data of the same name on another node. `all` is the data of the cluster.
+    #[must_use]
+    pub fn is_left_by_drain(&self, node: &str, all: &[Self]) -> bool {
+        let is_alternative = |other: &Self| {
+            other.name == self.name && other.node != node && other.state == DataState::Available
+        };
+        self.node == node
+            && self.is_intact()
+            && self.replicas.is_empty()
+            && all.iter().any(is_alternative)
+    }
+}
+
 text_enum! {
     /// The kind of a data location.
     pub enum DataKind {
@@ -120,6 +141,7 @@ impl DataChange {
             DataEffect::Lost
             | DataEffect::OptionsDiffer
             | DataEffect::Anonymous
+            | DataEffect::Namesake
             | DataEffect::Sharing
             | DataEffect::Snapshot
             | DataEffect::ProtectionChanged => false,
@@ -141,6 +163,8 @@ text_enum! {
         StartsEmpty = "starts_empty",
         /// It stays on its node, but a service no longer mounts it.
         LeftBehind = "left_behind",
+        /// It belongs to another project with the same services, and this one was given its own name.
+        Namesake = "namesake",
         /// It is deleted.
         Deleted = "deleted",
         /// A second service or replica writes to it.

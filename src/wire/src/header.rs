@@ -28,3 +28,7 @@ pub const HIDDEN_PROJECTS: &str = "fizz-hidden-projects";
 
 /// In a response with data of several nodes: a warning that a node did not answer. There is one header for each node.
 pub const WARNING: &str = "fizz-warning";
+
+/// With the value `true`: the caller agrees to what the request does to data. Without it, a request that would delete data, leave it
+/// behind or put it at risk is refused.
+pub const YES: &str = "fizz-yes";

@@ -20,6 +20,8 @@ text_enum! {
         Conflict = "urn:fizz:conflict",
         /// Another change was made since the plan.
         VersionConflict = "urn:fizz:overtaken",
+        /// The request changes data, and its caller has not agreed to that with the header `fizz-yes: true`.
+        Unconfirmed = "urn:fizz:unconfirmed",
         /// Docker Compose containers conflict with the request.
         ComposeProject = "urn:fizz:compose-project",
         /// The API has no such path.

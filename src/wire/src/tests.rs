@@ -142,7 +142,7 @@ fn the_texts_of_values_are_unchanged() {
     let names = ProblemKind::SPELLINGS.iter().map(|kind| kind.strip_prefix("urn:fizz:").unwrap());
     assert_eq!(
         names.collect::<Vec<_>>().join(" "),
-        "not-found ambiguous elsewhere node-unreachable conflict overtaken compose-project no-route method query body invalid \
+        "not-found ambiguous elsewhere node-unreachable conflict overtaken unconfirmed compose-project no-route method query body invalid \
          content-type too-large too-slow broken-off origin unauthenticated denied upgrade frame too-many-streams \
          too-many-connections seal unkept node-slow stopping not-ready duplicate-node internal runtime-unreachable runtime-failed unsupported no-addresses registry-unauthorized"
     );

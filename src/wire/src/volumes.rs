@@ -40,6 +40,14 @@ pub struct Volume {
     pub used_by: Vec<String>,
 }
 
+impl Volume {
+    /// Whether its removal may delete data. With `driver_opts`, the files are on a device or at a path, and stay there.
+    #[must_use]
+    pub fn may_hold_data(&self) -> bool {
+        self.data.as_ref().map_or(self.options.is_empty(), |data| data.used)
+    }
+}
+
 impl From<super::Data> for Volume {
     /// The entry of recorded data that no runtime lists: a path, or a volume that is lost or on a dead node. It has no
     /// driver.

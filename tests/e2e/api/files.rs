@@ -69,6 +69,9 @@ async fn volumes_without_fizzs_labels_are_not_removed() {
     assert_eq!(api.client.get(&path).await.json()["project"], json!(null));
     api.client.delete(&path).await.expect_problem(409, "conflict");
     let path = format!("/v1/volumes/{name}");
-    assert_eq!(api.client.delete(&path).await.status, 204);
+    api.client.delete(&path).await.expect_problem(409, "unconfirmed");
+    let mut confirmed = super::client::request(hyper::Method::DELETE, &path, None);
+    confirmed.headers_mut().insert("fizz-yes", "true".parse().unwrap());
+    assert_eq!(api.client.send(confirmed).await.status, 204);
     api.client.get(&path).await.expect_problem(404, "not-found");
 }

@@ -80,7 +80,7 @@ fn a_group_is_restored_and_reverted_as_one_database() {
     nodes.run("b", &["volume", "restore", "--stop", "shop_data", "first"]);
     expect_rows_and_empty_coordinators(nodes, "a", "good");
 
-    nodes.run("a", &["volume", "revert", "shop_data"]);
+    nodes.run("a", &["volume", "revert", "--yes", "shop_data"]);
     assert_eq!(in_members(nodes, "a", "db", "cat /data/table"), ["accident"; 2]);
     assert_eq!(in_members(nodes, "a", "etcd", "cat /data/table"), ["leader"; 2]);
 }
@@ -103,7 +103,7 @@ mod deep {
 
         nodes.run("b", &["init", "--restore", &file, "--identity", &key]);
         // Giving up one member's data must not start an empty database.
-        nodes.run("b", &["volume", "reset", "shop_data-2"]);
+        nodes.run("b", &["volume", "reset", "--yes", "shop_data-2"]);
         nodes.wait_until("the empty member waits", || {
             nodes.run("b", &["-p", "shop", "ps", "--all"]).contains("a member with the data")
         });

@@ -80,7 +80,9 @@ impl Shop {
              secrets: {{word: {{{secret}}}}}\n"
         );
         fs::write(self.path("compose.yaml"), compose).unwrap();
-        self.nodes.run_for_stderr(node, &["-f", &self.path("compose.yaml"), "up", "--wait"])
+        // Tests also turn schedules off.
+        self.nodes
+            .run_for_stderr(node, &["-f", &self.path("compose.yaml"), "up", "--wait", "--yes"])
     }
 
     pub(crate) fn sh(&self, node: &str, line: &str) -> String {
@@ -172,7 +174,7 @@ fn databases_under_load_are_restored_whole_by_restic_alone_and_by_fizz() {
     assert_databases_are_whole(&data);
     assert!(!fs::exists(format!("{data}/note")).unwrap());
     assert_eq!(fs::read_to_string(format!("{previous}/note")).unwrap(), "later\n");
-    nodes.run("a", &["volume", "rm", restored["previous"].as_str().unwrap()]);
+    nodes.run("a", &["volume", "rm", "--yes", restored["previous"].as_str().unwrap()]);
 }
 
 /// A cluster of three nodes, with backups of a volume and a path of node `a`.

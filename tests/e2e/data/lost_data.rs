@@ -120,10 +120,11 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
     }
     lab.expect("a", "volume adopt shop_data --node a", false, &["`shop_data` does not exist on a"]);
     lab.expect("a", "volume reset shop_date", false, &["`shop_date`"]);
+    lab.expect("a", "volume reset shop_data", false, &["add --yes"]);
     assert_eq!(lab.nodes.shell("a", "docker volume ls -q"), "");
     lab.expect(
         "a",
-        "volume reset shop_data",
+        "volume reset shop_data --yes",
         true,
         &["shop/db will start without the data that was on a"],
     );
@@ -176,7 +177,7 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
         "{type: bind, source: /run/disk/db, target: /d, x-fizz: {disposable: true}}",
         "",
     );
-    lab.expect("a", "up --wait", true, &[]);
+    lab.expect("a", "up --wait --yes", true, &[]);
 }
 
 #[test]
@@ -199,7 +200,13 @@ fn a_volume_of_compose_is_used_where_it_is_and_waited_for_when_its_node_is_remov
     lab.nodes.lab("kill", &["c"]);
     lab.wait_for_output("a", "volume ls", "unreachable");
     lab.expect("a", "volume reset shop_data", false, &["`fizz node rm c`"]);
-    lab.expect("a", "node rm c", true, &["! volume shop_data   stays on c; shop/db waits until"]);
+    lab.expect("a", "node rm c", false, &["add --yes"]);
+    lab.expect(
+        "a",
+        "node rm c --yes",
+        true,
+        &["! volume shop_data   stays on c; shop/db waits until"],
+    );
     let loss = "volume shop_data is stored on c, which is no longer in the cluster";
     ["a", "b"].iter().for_each(|node| lab.wait_for_output(node, "ps", loss));
     assert!(["a", "b"].iter().all(|node| lab.nodes.shell(node, "docker volume ls -q").is_empty()));
@@ -237,7 +244,7 @@ fn a_replica_stays_with_its_anonymous_volume_until_a_person_gives_it_up() {
     );
     lab.expect(
         node,
-        "leave",
+        "leave --yes",
         false,
         &["the anonymous volume at /d of shop/db is only on this node"],
     );
@@ -339,13 +346,13 @@ fn a_plan_says_what_happens_to_data() {
 
     lab.write("db", "'data:/e'", "data: {}");
     let line = "! volume shop_data   is mounted at /e instead of /d";
-    lab.expect("a", "up --wait --remove-orphans", true, &[line]);
+    lab.expect("a", "up --wait --remove-orphans --yes", true, &[line]);
     lab.wait_for_output("a", "status", "fizz alert ack");
 
     lab.nodes.shell("a", "mkdir /run/old /run/new");
     let bound = |path| format!("bound: {{driver_opts: {{type: none, o: bind, device: {path}}}}}");
     lab.write("db", "'bound:/d'", &bound("/run/old"));
-    lab.expect("a", "up --wait", true, &["no longer used by db"]);
+    lab.expect("a", "up --wait --yes", true, &["no longer used by db"]);
     lab.write("db", "'bound:/d'", &bound("/run/new"));
     lab.expect(
         "a",
@@ -460,7 +467,7 @@ mod deep {
         lab.nodes.wait_until("there is a new copy", has_copy);
         lab.wait_for_output(owner, "volume ls", &listed_copy);
 
-        lab.expect(owner, "volume rm shop_data.fizz-copy", true, &[&line]);
+        lab.expect(owner, "volume rm --yes shop_data.fizz-copy", true, &[&line]);
         lab.nodes.wait_until("there is a new copy", has_copy);
         lab.wait_for_output(owner, "volume ls", &listed_copy);
         let (is_success, output) = lab.try_run(owner, "down");

@@ -116,7 +116,7 @@ mod deep {
         let last_row_on_a = shop.committed_rows()[rows_on_a - 1];
         nodes.run(&holder, &["-p", "shop", "stop"]);
         let rows = shop.committed_rows().len();
-        nodes.run(&holder, &["volume", "revert", "shop_data", kept]);
+        nodes.run(&holder, &["volume", "revert", "--yes", "shop_data", kept]);
         nodes.run(&holder, &["-p", "shop", "start"]);
         shop.expect_writes_on("a");
         assert!((1..=2).contains(&(shop.committed_rows()[rows] - last_row_on_a)));

@@ -65,7 +65,7 @@ mod smoke {
         let project = Project::start();
         let nodes = &project.nodes;
         nodes.run("a", &project.version(1, 0));
-        let error = nodes.expect_error("a", &["volume", "revert", "shop_data"]);
+        let error = nodes.expect_error("a", &["volume", "revert", "--yes", "shop_data"]);
         assert!(error.contains("no earlier copy, so nothing was changed"), "{error}");
         let error = nodes.expect_error("a", &["rollback", "shop", "--with-data"]);
         assert!(error.contains("has no snapshot of its data"), "{error}");
@@ -82,7 +82,9 @@ mod smoke {
         assert!(plan.contains(" before the update begins"), "{plan}");
         nodes.expect_error("a", &project.version(3, 1));
         project.expect_content("v1 v3");
-        let plan = nodes.run_for_stderr("a", &["rollback", "shop", "--with-data"]);
+        let error = nodes.expect_error("a", &["rollback", "shop", "--with-data"]);
+        assert!(error.contains("no terminal to ask"), "{error}");
+        let plan = nodes.run_for_stderr("a", &["rollback", "shop", "--with-data", "--yes"]);
         assert!(plan.contains("volume shop_data") && plan.contains("are discarded"), "{plan}");
         project.expect_content("v1");
 
@@ -97,14 +99,14 @@ mod smoke {
              {{image: busybox, command: [sleep, '1000'], stop_signal: SIGKILL, volumes: ['old:/data']}}}}}}"
         );
         nodes.run_with_input("a", &["-f", "-", "up", "-d"], &rescue);
-        let error = nodes.expect_error("a", &["volume", "revert", "shop_data"]);
+        let error = nodes.expect_error("a", &["volume", "revert", "--yes", "shop_data"]);
         assert!(error.contains("rescue/reader mounts shop_data.before-"), "{error}");
         nodes.run("a", &["-p", "rescue", "down"]);
 
         // A mount point can't be renamed. The path is swapped before the volume, and must be put back.
         let copy = format!("$(docker volume inspect --format '{{{{.Mountpoint}}}}' {replaced})");
         nodes.shell("a", &format!("mount --bind {copy} {copy}"));
-        let error = nodes.expect_error("a", &["volume", "revert", "shop_data"]);
+        let error = nodes.expect_error("a", &["volume", "revert", "--yes", "shop_data"]);
         assert!(error.contains("can't revert `shop_data`"), "{error}");
         nodes.run("a", &["-p", "shop", "start", "db"]);
         project.expect_content("v1");
@@ -112,9 +114,9 @@ mod smoke {
             .wait_until("no empty copy is left", || project.earlier_copies() == [replaced.clone()]);
         nodes.shell("a", &format!("umount {copy}"));
 
-        nodes.run("a", &["volume", "revert", "/run/shop/files"]);
+        nodes.run("a", &["volume", "revert", "--yes", "/run/shop/files"]);
         project.expect_content("v1 v3");
-        nodes.run("a", &["volume", "revert", "shop_data"]);
+        nodes.run("a", &["volume", "revert", "--yes", "shop_data"]);
         project.expect_content("v1");
     }
 }

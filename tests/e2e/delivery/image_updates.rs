@@ -180,7 +180,7 @@ mod deep {
         shop.wait_for_word("web", "two");
         wait_for_rollout(&shop);
         shop.exec("web", "echo after >/data/rows");
-        shop.run(&["rollback", "--with-data"]);
+        shop.run(&["rollback", "--with-data", "--yes"]);
         shop.wait_for_word("web", "one");
         assert_eq!(shop.exec("web", "cat /data/rows"), "before");
         assert_contains(&outdated(&shop), "it is skipped");

@@ -111,7 +111,8 @@ fn the_message_of_a_common_mistake_begins_with_its_cause() {
     fs::set_permissions(stack.folder.join("script"), fs::Permissions::from_mode(0o755)).unwrap();
     for (keys, message) in mistakes {
         stack.write("compose.yaml", &format!("services: {{web: {{image: busybox, {keys}}}}}"));
-        stack.fizz(&["up", "--wait"]).expect_failure().stderr_contains(&[message]);
+        // The paths of the earlier mistakes count as data that is left behind.
+        stack.fizz(&["up", "--wait", "--yes"]).expect_failure().stderr_contains(&[message]);
         stack.down();
     }
 }

@@ -31,7 +31,7 @@ fn pre_start_runs_before_the_first_start_and_again_after_each_change() {
     let before = stack.running();
     stack.up();
     assert_eq!(stack.changed_since(&before), Vec::<String>::new());
-    stack.fizz(&["up", "--wait", "--scale", "app=2"]).expect_success();
+    stack.fizz(&["up", "--wait", "--scale", "app=2", "--yes"]).expect_success();
     assert_eq!(log(), "1000\nup\nup");
     stack.up();
 

@@ -13,6 +13,7 @@ mod jobs;
 mod migrations;
 mod network_attachment;
 mod pins;
+mod scripts;
 mod secrets;
 mod service_actions;
 mod shared_network;

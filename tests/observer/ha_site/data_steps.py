@@ -31,7 +31,7 @@ def revert(site: Site) -> None:
     site.settles()
     site.take_orders()
     with site.exposed(), site.ledger.returning_to(replaced):
-        site.fizz.must("volume", "revert", site.volume)
+        site.fizz.must("volume", "revert", "--yes", site.volume)
     site.expect_version()
 
 

@@ -50,7 +50,7 @@ def revert(shop: Shop, named: str) -> None:
 
 def revert_volume(shop: Shop, *copy: str) -> None:
     """Data that has not moved since it began anew on its node must first be moved to the node of the copy."""
-    result = shop.fizz.attempt("volume", "revert", VOLUME, *copy)
+    result = shop.fizz.attempt("volume", "revert", "--yes", VOLUME, *copy)
     if result.status == 0:
         return
     if not shop.may_lack_owner or "move it there first" not in result.stderr:
@@ -90,7 +90,7 @@ def contents_of(shop: Shop, copy: str, node: str) -> Contents:
     rows = shop.cluster.rows_in(node, copy)
     if rows is None:
         # An interrupted restore leaves an empty one, and so do deleted files.
-        shop.fizz.must("volume", "rm", copy, "--node", node)
+        shop.fizz.must("volume", "rm", "--yes", copy, "--node", node)
         raise Skipped(f"{copy} has no database")
     return Contents(frozenset(rows), max((request.sent for request in shop.ledger.requests(rows)), default=0))
 

@@ -23,10 +23,10 @@ UPGRADE_SECONDS_MAX = 300
 def drain(shop: Shop, node: str, then: str) -> None:
     name = shop.nodes[node]
     with shop.exposed():
-        result = shop.fizz.must("drain", name, accept=(0, SOME_REMAIN))
+        result = shop.fizz.must("drain", "--yes", name, accept=(0, SOME_REMAIN))
         if result.status == SOME_REMAIN and then != "uncordon":
             shop.plan_outage()
-            result = shop.fizz.must("drain", "--stop", name, accept=(0, SOME_REMAIN))
+            result = shop.fizz.must("drain", "--yes", "--stop", name, accept=(0, SOME_REMAIN))
     if result.status == 0 and not shop.has_fault and (containers := shop.cluster.containers_on(name)):
         raise Violation(5, f"`{result.command}` succeeded, but these containers still run there: {containers}")
     shop.members.audit()

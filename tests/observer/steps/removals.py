@@ -72,7 +72,7 @@ def remove_standby_copy(shop: Installation) -> None:
         raise Skipped("there is no standby copy")
     name, node = copies[0]
     with shop.exposed():
-        result = shop.fizz.attempt("volume", "rm", name, "--node", node)
+        result = shop.fizz.attempt("volume", "rm", "--yes", name, "--node", node)
     if result.status == 0 and "standby" not in result.text:
         raise Violation(1, f"`{result.command}` removed the only standby copy without a word about it")
 
@@ -84,7 +84,7 @@ def remove_earlier_copies(shop: Installation) -> None:
         raise Skipped("there is no earlier copy")
     with shop.exposed():
         for name, node in copies:
-            shop.fizz.must("volume", "rm", name, "--node", node)
+            shop.fizz.must("volume", "rm", "--yes", name, "--node", node)
     if remaining := [name for name, node in copies if shop.cluster.has_volume(node, name)]:
         raise Violation(5, f"`fizz volume rm` succeeded, but these volumes remain: {remaining}")
 

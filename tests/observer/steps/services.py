@@ -114,7 +114,7 @@ def scale_members(shop: Shop) -> None:
 
 def scale(shop: Installation, service: str, replicas: int) -> None:
     shop.edit_file(shop.version)
-    shop.fizz.must("scale", f"{service}={replicas}")
+    shop.fizz.must("scale", "--yes", f"{service}={replicas}")
     if not shop.has_fault:
         is_scaled = lambda: len(shop.servers.of_kind(service)) == replicas
         shop.judge.expect(5, is_scaled, f"`fizz scale {service}={replicas}` succeeded, but another number runs")

@@ -84,6 +84,7 @@ impl Deployment<'_> {
         let (surroundings, existing) = self.survey(admitted.spec(), admitted.request()).await?;
         admitted.set_surroundings(surroundings);
         let moving = moving_in::findings(app, &self.inventory, &admitted, adopt).await?;
+        submit::check_consent(app, &admitted).await?;
         let event = app.backend.events.last();
         let mut planned = submit_with_networks(app, &admitted).await?;
         let errors = preflight::check(app, &admitted, &planned).await;

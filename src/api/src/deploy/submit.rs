@@ -5,8 +5,26 @@ use fizz_node::{DeployRequest, DeploymentPlan, Request, Response};
 use super::admission::Admitted;
 use crate::{
     app::App,
+    consent,
     problem::{ApiError, ApiResult},
+    render,
 };
+
+/// Refuses a deployment that changes data, unless its caller agrees to that.
+pub(super) async fn check_consent(app: &App, admitted: &Admitted) -> ApiResult<()> {
+    let request = admitted.request();
+    let Some(project) = admitted.spec() else { return Ok(()) };
+    if request.dry_run
+        || !app.lacks_consent()
+        || !consent::concerns_data(&app.backend.view(), project)
+    {
+        return Ok(());
+    }
+
+    consent::await_first_writes(app, project).await;
+    let planned = plan(app, request.clone()).await?;
+    consent::check(app, planned.data.into_iter().map(render::data_change))
+}
 
 /// Has the node plan a deployment and, unless it is a dry run, apply it.
 pub(super) async fn submit(app: &App, admitted: &Admitted) -> ApiResult<DeploymentPlan> {

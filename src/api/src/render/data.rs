@@ -69,6 +69,7 @@ pub(crate) fn data_change(change: DataChange) -> wire::DataChange {
     let effect = match change.effect {
         DataEffect::StartsEmpty => wire::DataEffect::StartsEmpty,
         DataEffect::LeftBehind => wire::DataEffect::LeftBehind,
+        DataEffect::Namesake => wire::DataEffect::Namesake,
         DataEffect::SecondWriter => wire::DataEffect::SecondWriter,
         DataEffect::Lost => wire::DataEffect::Lost,
         DataEffect::Anonymous => wire::DataEffect::Anonymous,

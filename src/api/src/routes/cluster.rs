@@ -19,6 +19,7 @@ use super::meta;
 use crate::{
     access::rights::{ADMIN, RouteScope::Common, read},
     app::App,
+    consent,
     extract::{self, PathParams, QueryParams},
     lifetime,
     problem::{ApiError, ApiResult},
@@ -237,6 +238,11 @@ async fn leave(
             "moves its replicas to other nodes, and then leaves the cluster"
         };
         return Ok(announce_step(&app, step));
+    }
+    if let Err(unconfirmed) = consent::check_departure(&app, app.backend.view().me) {
+        // Nobody should be asked to agree to what is refused anyway.
+        app.backend.cluster.check_leave(query.force).map_err(ApiError::Cluster)?;
+        return Err(unconfirmed);
     }
     app.backend.cluster.leave(query.force, timeout).await.map_err(ApiError::Cluster)?;
     Ok(closing_response(StatusCode::NO_CONTENT))

@@ -14,6 +14,7 @@ use utoipa::IntoParams;
 
 use crate::{
     app::App,
+    consent,
     extract::{self, PathParams, QueryParams},
     lookup,
     members::fan_out::{self, Scope},
@@ -77,6 +78,7 @@ pub(super) async fn remove(
     if app.is_plan() {
         return plan_removal(&app, node, &query).await;
     }
+    consent::check_departure(&app, node)?;
     let removed = app.backend.cluster.remove(node, query.force, query.rotate).await;
     removed.map_err(ApiError::Cluster)?;
     Ok(StatusCode::NO_CONTENT)

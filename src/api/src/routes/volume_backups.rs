@@ -31,9 +31,10 @@ use crate::{
         BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_PATH as RESTORE,
         SHORT_ID_DIGITS, find_backup,
     },
+    consent,
     extract::Json,
     lookup,
-    members::client,
+    members::{client, fan_out::Scope},
     problem::{ApiError, ApiResult},
     render::protection::protections,
     table::Route,
@@ -144,6 +145,7 @@ async fn restore(
 
 async fn remove(
     State(app): State<App>,
+    scope: Scope,
     Json(request): Json<VolumeBackupRequest>,
 ) -> ApiResult<Response> {
     let (Some(snapshot), None) = (request.snapshot.clone(), &request.from) else {
@@ -152,6 +154,10 @@ async fn remove(
     let node = DataNodes::find(&app.backend.view(), &request)?.any_node();
     if app.is_plan() {
         return plan_removal(&app, node, request, &snapshot).await;
+    }
+    // A member that passes the request on has checked it.
+    if scope == Scope::Cluster {
+        consent::check_backup_deletion(&app, &request.volume, &snapshot)?;
     }
     run(&app, node, REMOVE, request, |reply| BackupAction::Remove { snapshot, reply }).await
 }

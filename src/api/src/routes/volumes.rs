@@ -20,6 +20,7 @@ use utoipa::IntoParams;
 use crate::{
     access::{confinement::ExistingNames, own_ports::OwnPorts},
     app::App,
+    consent,
     extract::{PathParams, QueryParams},
     lookup,
     machine::mounts::container_mounting,
@@ -160,6 +161,10 @@ pub(super) async fn remove(
     }
     let view = app.backend.view();
     refuse_copy_in_use(&view, &volume)?;
+    // A member that passes the request on has checked it.
+    if scope == Scope::Cluster {
+        consent::check_deletion(&app, &volume)?;
+    }
     match volume.node.parse::<NodeId>() {
         Ok(node) if node != view.me => {
             let unreachable = |why| ApiError::Unreachable { node: volume.node_name.clone(), why };

@@ -75,6 +75,8 @@ impl Handler<(), App> for AnyHandler {
             Some(projects) => app.limited_to(projects.clone()),
             None => app,
         };
+        let answer = request.headers().get(wire::header::YES);
+        let app = app.with_consent(answer.is_some_and(|value| value == "true"));
         if request.uri().path().starts_with(PLANS_PREFIX) {
             return Box::pin(plans::respond(app, move |app| (self.0)(request, app)));
         }
@@ -371,7 +373,8 @@ pub(super) fn document(routes: Vec<Route>) -> OpenApi {
         .version(env!("CARGO_PKG_VERSION"))
         .description(Some(
             "The HTTP API of a Fizz node. It is served on the node's Unix socket, and on `api.listen` with TLS and \
-             access tokens. `x-fizz-right` is the role that a token needs.",
+             access tokens. `x-fizz-right` is the role that a token needs. A request that would delete data, leave it behind \
+             or put it at risk needs the header `fizz-yes: true`.",
         ));
     // Clients of the Unix socket need no token.
     let security = [

@@ -324,6 +324,7 @@ pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<()
         data_plan::confirm_departure(invocation, &old_cluster.node, args.yes).await?;
     }
     let timeout_ms = (!args.force).then_some(args.timeout.0);
+    let client = &invocation.client_with_answer();
     let leave = client.leave_cluster(&Leave { force: args.force, timeout_ms });
     if invocation.is_dry_run() {
         return invocation.perform(leave).await.map(drop);

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs::File,
-    io::{self, IsTerminal, Read},
+    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -17,6 +17,7 @@ use super::{
     restore_all::restore_all,
 };
 use crate::{
+    deployment::data_plan,
     error::CliError,
     invocation::Invocation,
     output::{
@@ -255,10 +256,7 @@ pub(crate) async fn remove(
     let RemoveBackupArgs { data: BackupArgs { volume, common }, snapshot, yes } = args;
     let question = format!("Remove the backup {snapshot} of {volume} for good?");
     let request = VolumeBackupRequest { snapshot: Some(snapshot), ..common.request(&volume)? };
-    let needs_confirmation = !yes && !invocation.is_dry_run() && io::stdin().is_terminal();
-    if needs_confirmation && !output.confirm(&question)? {
-        return Err(CliError::Failed("nothing was removed".to_owned()));
-    }
+    data_plan::ask(invocation, &question, yes)?;
     let Some(removed) =
         invocation.perform(invocation.client.remove_volume_backup(&request)).await?
     else {

@@ -1,9 +1,6 @@
 //! `fizz volumes`, `fizz volume ls`, `rm` and `inspect`.
 
-use std::{
-    collections::BTreeSet,
-    io::{self, IsTerminal},
-};
+use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use fizz_client::data::{deletions, list_data};
@@ -318,8 +315,7 @@ fn note_refusal(
     Ok(())
 }
 
-/// Shows what `volume rm` does to data, and asks. A script may have meant to remove a mere copy, so without a terminal
-/// it needs `--yes` for a copy that may be all that is left.
+/// Shows what `volume rm` does to data, and asks.
 async fn confirm_removal(
     invocation: &Invocation,
     volumes: &[Volume],
@@ -327,19 +323,7 @@ async fn confirm_removal(
 ) -> Result<(), CliError> {
     let recorded = list_data(&invocation.client, None).await?;
     let changes = volumes.iter().flat_map(|volume| deletions::of_removal(volume, &recorded));
-    data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)?;
-    let last_copy = volumes.iter().find(|volume| deletions::is_last_copy(volume, &recorded));
-    if let Some(copy) = last_copy
-        && !yes
-        && !io::stdin().is_terminal()
-    {
-        return Err(CliError::Failed(format!(
-            "nothing was changed: {} may be all that is left of {}\n  hint: add --yes to delete it anyway",
-            copy.name,
-            deletions::origin(copy)
-        )));
-    }
-    Ok(())
+    data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)
 }
 
 async fn inspect(invocation: &Invocation, args: &InspectArgs) -> Result<(), CliError> {

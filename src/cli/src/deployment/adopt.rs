@@ -142,7 +142,8 @@ impl<'a> Adoption<'a> {
 
     /// Removes the deployment without its volumes, and then restores the old containers.
     async fn roll_back(&self, watch: &mut ProjectWatcher<'_>) -> Result<(), CliError> {
-        let client = &self.invocation.client;
+        // The old containers get their anonymous volumes back.
+        let client = &self.invocation.client.with_consent();
         match client.remove_deployment(&self.project.name, &RemoveDeployment::default()).await {
             Ok(Accepted { event }) => {
                 let all = ServiceFilter::new();

@@ -1,12 +1,13 @@
-//! The section `Data:` of a plan: what a command does to data, and the confirmation that this needs on a terminal.
+//! The section `Data:` of a plan: what a command does to data, and the confirmation that this needs.
 
 use std::{
     collections::BTreeSet,
     io::{self, IsTerminal},
+    sync::atomic::Ordering::Relaxed,
 };
 
 use fizz_client::data::{change, list_data, users};
-use fizz_wire::{Data, DataChange, DataEffect, DataKind, DataState};
+use fizz_wire::{Data, DataChange, DataEffect, DataKind};
 
 use crate::{
     error::CliError,
@@ -29,30 +30,18 @@ async fn on_node<'a>(
         return Ok(vec![]);
     }
     let node = invocation.client.node(node).await?;
-    let own = all.iter().filter(|data| {
-        data.node == node.id
-            && data.used
-            && matches!(data.state, DataState::Available | DataState::Unreachable)
-    });
-    Ok(own.collect())
+    Ok(all.iter().filter(|data| data.node == node.id && data.is_intact()).collect())
 }
 
-/// Shows which data the replicas of a node leave behind if it is drained, and asks whether to continue. Only those can
-/// move that are not bound to it, and whose service has data of the same name on another node.
+/// Shows which data the replicas of a node leave behind if it is drained, and asks whether to continue.
 pub(crate) async fn confirm_drain(
     invocation: &Invocation,
     node: &str,
     yes: bool,
 ) -> Result<(), CliError> {
     let all = list_data(&invocation.client, None).await?;
-    let left = on_node(invocation, &all, node).await?.into_iter().filter(|data| {
-        data.replicas.is_empty()
-            && all.iter().any(|other| {
-                other.name == data.name
-                    && other.node != data.node
-                    && other.state == DataState::Available
-            })
-    });
+    let own = on_node(invocation, &all, node).await?;
+    let left = own.into_iter().filter(|data| data.is_left_by_drain(&data.node, &all));
     let changes = left.map(|data| {
         let message = format!(
             "stays on {}; replicas of {} that move will use the data on another node",
@@ -132,6 +121,7 @@ pub(crate) fn lines(changes: &[DataChange], colour: bool) -> Vec<String> {
                 (YELLOW, "~")
             }
             DataEffect::LeftBehind
+            | DataEffect::Namesake
             | DataEffect::Reverted
             | DataEffect::ProtectionReduced
             | DataEffect::SecondWriter
@@ -171,19 +161,39 @@ pub(crate) fn show_and_confirm(
     confirm(invocation, changes, yes)
 }
 
-/// Asks on a terminal whether to continue, unless `yes` is set or the changes only inform.
+/// Asks whether to continue as [`ask`] does, unless the changes only inform.
 pub(crate) fn confirm(
     invocation: &Invocation,
     changes: &[DataChange],
     yes: bool,
 ) -> Result<(), CliError> {
-    let is_accepted =
-        yes || !changes.iter().any(DataChange::needs_confirmation) || !io::stdin().is_terminal();
-    if is_accepted || invocation.output.confirm("Continue with these changes to data?")? {
-        Ok(())
-    } else {
-        Err(CliError::Failed("nothing was changed".into()))
+    if yes || changes.iter().any(DataChange::needs_confirmation) {
+        ask(invocation, "Continue with these changes to data?", yes)?;
     }
+    Ok(())
+}
+
+/// Fails unless the user says yes to a question about data, with `--yes` or in a terminal. The command's later requests tell the
+/// daemon of that answer. A dry run asks nothing.
+pub(crate) fn ask(invocation: &Invocation, question: &str, yes: bool) -> Result<(), CliError> {
+    if !yes && !invocation.is_dry_run() {
+        if is_unattended() {
+            return Err(CliError::Failed(format!(
+                "nothing was changed, as there is no terminal to ask: {question}\n  hint: to say yes, add --yes"
+            )));
+        }
+        if !invocation.output.confirm(question)? {
+            return Err(CliError::Failed("nothing was changed".into()));
+        }
+    }
+
+    invocation.has_consent.store(true, Relaxed);
+    Ok(())
+}
+
+/// Whether nobody can answer a question.
+pub(crate) fn is_unattended() -> bool {
+    !io::stdin().is_terminal()
 }
 
 #[cfg(test)]

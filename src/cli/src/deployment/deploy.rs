@@ -114,7 +114,7 @@ pub(crate) async fn deploy(
     };
     let plan = planned.plan.clone();
     let on_event = image_progress::show(display, invocation.output, flags.quiet());
-    let result = fizz_client::deploy(&invocation.client, planned, &on_event).await;
+    let result = fizz_client::deploy(&invocation.client_with_answer(), planned, &on_event).await;
     display.finish();
     report(invocation, &plan, result).await.map(Some)
 }

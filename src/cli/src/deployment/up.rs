@@ -204,7 +204,7 @@ async fn adopt(
     let Some((request, plan)) = prepared else { return Ok(None) };
     let replace = async {
         adoption.set_aside(&watch.display).await?;
-        let result = submit(&invocation.client, &request).await;
+        let result = submit(&invocation.client_with_answer(), &request).await;
         let deployed = deploy::report(invocation, &plan, result).await?;
         rollout_wait.expect_changes(&deployed.plan);
         wait_until_up(watch, args, &deployed, &ServiceFilter::new(), rollout_wait).await?;

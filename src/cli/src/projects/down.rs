@@ -11,7 +11,7 @@ use fizz_client::{
     project::{Outline, Selection},
     wait::WaitProgress,
 };
-use fizz_wire::RemovedImages;
+use fizz_wire::{DataEffect, RemovedImages};
 
 use super::{
     deployments,
@@ -65,6 +65,13 @@ pub(crate) struct DownArgs {
 }
 
 impl DownArgs {
+    /// In a script, `--volumes` is a yes for the volumes that it deletes. A person in a terminal still sees them first.
+    fn says_yes_to(&self, planned: &PlannedDown) -> bool {
+        let mut questions = planned.data().iter().filter(|change| change.needs_confirmation());
+        let only_deletes = questions.all(|change| change.effect == DataEffect::Deleted);
+        self.yes || (self.volumes && only_deletes && data_plan::is_unattended())
+    }
+
     fn options(&self, selection: &Selection) -> DownOptions {
         let mut options = DownOptions::default()
             .services(&self.services)
@@ -93,14 +100,15 @@ pub(crate) async fn down(invocation: &Invocation, args: DownArgs) -> Result<(), 
 }
 
 /// Removes the deployed services that the Compose files do not have.
-pub(crate) async fn remove_orphans(invocation: &Invocation) -> Result<(), CliError> {
+pub(crate) async fn remove_orphans(invocation: &Invocation, yes: bool) -> Result<(), CliError> {
     let outline = Outline::load(&invocation.globals.project_options(), true)?;
     let Some(deployment) = invocation.client.deployment(&outline.name).await? else {
         return Ok(());
     };
     let orphans =
         main_services(&deployment).into_iter().filter(|name| !outline.services.contains_key(*name));
-    let args = DownArgs { services: orphans.map(str::to_owned).collect(), ..DownArgs::default() };
+    let args =
+        DownArgs { services: orphans.map(str::to_owned).collect(), yes, ..DownArgs::default() };
     if args.services.is_empty() {
         return Ok(());
     }
@@ -118,7 +126,7 @@ pub(crate) async fn remove(
     let project = &selection.project;
     let planned = plan_down(client, project, &args.options(selection)).await?;
     show_kept(output, &planned);
-    data_plan::show_and_confirm(invocation, planned.data(), args.yes)?;
+    data_plan::show_and_confirm(invocation, planned.data(), args.says_yes_to(&planned))?;
     if planned.is_empty() {
         let suggestion = match invocation.globals.project_name {
             Some(_) => deployments::did_you_mean(client, project).await,
@@ -144,7 +152,7 @@ async fn carry_out(
     planned: &PlannedDown,
     watch: &mut ProjectWatcher<'_>,
 ) -> Result<(), CliError> {
-    let Invocation { client, output, .. } = invocation;
+    let (client, output) = (&invocation.client_with_answer(), &invocation.output);
     if planned.is_deployed() {
         remove_services(client, planned, &mut |progress: WaitProgress<'_>| watch.show(progress))
             .await?;

@@ -233,7 +233,7 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
     let apply = async |version| {
         let mut request = request.clone();
         request.if_version = Some(version);
-        client.roll_back(project, &request).await
+        invocation.client_with_answer().roll_back(project, &request).await
     };
     plan_and_apply(invocation, project, client.plan_rollback(project, &request), apply, options)
         .await?;

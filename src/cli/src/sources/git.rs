@@ -13,6 +13,7 @@ use super::{
     takeover,
 };
 use crate::{
+    deployment::data_plan,
     error::CliError,
     invocation::Invocation,
     output::{Listing, format::ago, table::columns},
@@ -109,6 +110,9 @@ pub(crate) struct AddArgs {
     /// Deploy nothing until `fizz git resume`
     #[arg(long)]
     paused: bool,
+    /// Don't ask to confirm that the data in this checkout is not used
+    #[arg(short, long)]
+    yes: bool,
     /// Don't wait for the deployment
     #[arg(short, long)]
     detach: bool,
@@ -236,7 +240,7 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
         )));
     }
     if own.is_none() {
-        takeover::confirm_new_data(invocation, &project).await?;
+        takeover::confirm_new_data(invocation, &project, args.yes).await?;
     }
     let remove_previews = args.previews.may_remove();
     let settings = SourceSettings {
@@ -321,13 +325,7 @@ async fn approve(
         follow::subject(&source),
         source.detail.replace('\n', "\n  ")
     ));
-    if !yes
-        && !invocation.is_dry_run()
-        && std::io::IsTerminal::is_terminal(&std::io::stdin())
-        && !invocation.output.confirm("Deploy it?")?
-    {
-        return Err(CliError::Failed("nothing was changed".to_owned()));
-    }
+    data_plan::ask(invocation, "Deploy it?", yes)?;
     let action =
         SourceAction { action: SourceVerb::Approve, force: false, approval: source.approval };
     act(invocation, Waiting { target: Target { project: Some(project) }, detach }, action).await

@@ -14,7 +14,10 @@ use fizz_model::{
 use fizz_wire::{Deployment, SetVariables, Source, SourceState};
 
 use super::follow;
-use crate::{containers::env_file, error::CliError, invocation::Invocation, output::Output};
+use crate::{
+    containers::env_file, deployment::data_plan, error::CliError, invocation::Invocation,
+    output::Output,
+};
 
 /// What `fizz env` could take over.
 #[derive(Default)]
@@ -161,11 +164,12 @@ impl Offer {
     }
 }
 
-/// Warns before the first source of a project that Fizz does not run, if its checkout here has data, as after `down`. A
-/// user at a terminal must confirm that.
+/// Warns before the first source of a project that Fizz does not run, if its checkout here has data, as after `down`. The
+/// user must confirm that.
 pub(super) async fn confirm_new_data(
     invocation: &Invocation,
     project: &str,
+    yes: bool,
 ) -> Result<(), CliError> {
     let Invocation { client, output, globals, .. } = invocation;
     let is_elsewhere = !client.is_local() || globals.project_directory.is_some();
@@ -189,8 +193,5 @@ pub(super) async fn confirm_new_data(
          with `--adopt` if Docker Compose runs the project",
         paths.join(", ")
     ));
-    if io::stdin().is_terminal() && !output.confirm("Continue without that data?")? {
-        return Err(CliError::Failed("nothing was changed".to_owned()));
-    }
-    Ok(())
+    data_plan::ask(invocation, "Continue without that data?", yes)
 }

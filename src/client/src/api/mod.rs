@@ -57,6 +57,7 @@ pub struct Client {
     daemon: Daemon,
     notifier: Option<Notifier>,
     is_read_only: bool,
+    has_consent: bool,
 }
 
 impl Client {
@@ -66,7 +67,7 @@ impl Client {
     /// terminal. Without one, a node is reached by SSH only if another client has logged in already.
     pub fn new(choice: &DaemonChoice, notifier: Option<Notifier>) -> Result<Self, Error> {
         let daemon = Daemon::from_choice(choice, notifier.clone())?;
-        Ok(Self { daemon, notifier, is_read_only: false })
+        Ok(Self { daemon, notifier, is_read_only: false, has_consent: false })
     }
 
     /// The client of the daemon at `unix:///PATH` or `https://NODE`. It discards warnings.
@@ -77,7 +78,12 @@ impl Client {
     /// A client whose requests all fail with this reason. It postpones an error of [`Client::new`] until a daemon is
     /// needed.
     pub fn unavailable(reason: &Error, notifier: Option<Notifier>) -> Self {
-        Self { daemon: Daemon::Unknown(reason.to_string()), notifier, is_read_only: false }
+        Self {
+            daemon: Daemon::Unknown(reason.to_string()),
+            notifier,
+            is_read_only: false,
+            has_consent: false,
+        }
     }
 
     /// The client for a dry run. It refuses to send any request that may change something.
@@ -92,6 +98,13 @@ impl Client {
         if let Some(notifier) = &self.notifier {
             notifier.notify(Notice::Unreached(text));
         }
+    }
+
+    /// A client whose requests say yes to what they do to data, as `--yes` does. Without that, the daemon refuses a request that
+    /// would delete data, leave it behind or put it at risk, with [`ProblemKind::Unconfirmed`].
+    #[must_use]
+    pub fn with_consent(&self) -> Self {
+        Self { has_consent: true, ..self.clone() }
     }
 
     /// Passes a warning to the notifier, if there is one.
@@ -392,11 +405,12 @@ impl Client {
     }
 
     fn request(&self, method: Method, route: &Route) -> hyper::http::request::Builder {
-        Request::builder()
+        let request = Request::builder()
             .method(method)
             .uri(route.as_str())
             .header(header::HOST, "fizz")
-            .header(header::USER_AGENT, concat!("fizz/", env!("CARGO_PKG_VERSION")))
+            .header(header::USER_AGENT, concat!("fizz/", env!("CARGO_PKG_VERSION")));
+        if self.has_consent { request.header(wire::header::YES, "true") } else { request }
     }
 
     async fn send(

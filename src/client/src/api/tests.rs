@@ -231,6 +231,7 @@ async fn warnings_of_stuck_daemon(delay: Duration) -> String {
         daemon: Daemon::Local(path.clone()),
         notifier: Some(notifier),
         is_read_only: false,
+        has_consent: false,
     };
     client.wait_for_response(tokio::time::sleep(delay)).await;
     std::fs::remove_file(path).unwrap();
@@ -298,8 +299,12 @@ async fn get_nodes(
     file: &std::path::Path,
 ) -> (Result<Value, String>, Option<Error>) {
     let endpoint = TlsEndpoint::new(nodes, Some(file.display().to_string()), None).unwrap();
-    let client =
-        Client { daemon: Daemon::Tls(Arc::new(endpoint)), notifier: None, is_read_only: false };
+    let client = Client {
+        daemon: Daemon::Tls(Arc::new(endpoint)),
+        notifier: None,
+        is_read_only: false,
+        has_consent: false,
+    };
     let result = client.get::<Value>(&Route::new(&["nodes"])).await;
     (result.map_err(|error| error.to_string()), client.token_refusal().await)
 }

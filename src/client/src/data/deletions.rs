@@ -38,7 +38,7 @@ pub fn origin(volume: &Volume) -> &str {
 }
 
 /// Whether a volume is a standby copy of data that is lost or on a dead node.
-pub fn is_last_copy(volume: &Volume, recorded: &[Data]) -> bool {
+fn is_last_copy(volume: &Volume, recorded: &[Data]) -> bool {
     let Role::StandbyCopy(name) = Role::of(volume) else { return false };
     let has = |state| recorded.iter().any(|data| data.name == name && data.state == state);
     (has(DataState::Lost) || has(DataState::Unreachable)) && !has(DataState::Available)
@@ -87,9 +87,7 @@ pub fn of_removal(volume: &Volume, recorded: &[Data]) -> Vec<DataChange> {
         }
         // The daemon refuses to remove a path, or a volume of a dead node.
         Some(_) if volume.driver.is_empty() => return vec![],
-        Some(data) => data.used.then(|| deleted(volume, recorded)),
-        // With `driver_opts`, the files are on a device or at a path, and stay there.
-        None => volume.options.is_empty().then(|| deleted(volume, recorded)),
+        Some(_) | None => volume.may_hold_data().then(|| deleted(volume, recorded)),
     };
     own.into_iter().chain(given_up_copies(volume)).collect()
 }

@@ -62,7 +62,8 @@ fn plan_down_boxed<'a>(
 /// Removes what was planned, and waits until it is gone. It does not wait for dead nodes, which remove their containers
 /// when they return; the client's [`Notifier`](crate::Notifier) gets a warning about those.
 ///
-/// It asks for no confirmation, as `fizz down --yes`. So check first what [`PlannedDown::data`] says.
+/// The option `volumes` is a yes for the volumes that it deletes. If anonymous volumes with data would be left behind, the daemon
+/// refuses, unless the client [has consent](Client::with_consent). [`PlannedDown::data`] lists both.
 pub async fn down(
     client: &Client,
     planned: PlannedDown,

@@ -174,6 +174,8 @@ pub async fn remove_volumes(
     planned: &PlannedDown,
     on_progress: OnDownProgress<'_>,
 ) -> Result<(), Error> {
+    // Volumes are planned only if the caller has asked for their removal.
+    let client = client.with_consent();
     for volume in planned.volumes() {
         if volume.data.as_ref().is_some_and(|data| data.state == DataState::Unreachable) {
             continue;

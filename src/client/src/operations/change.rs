@@ -53,6 +53,11 @@ impl<'a> Change<'a, IgnoredAny> {
 }
 
 impl<T> Change<'_, T> {
+    /// Sends the request, and says yes to what it does to data. See [`Client::with_consent`].
+    pub async fn send_with_consent(self) -> Result<T, Error> {
+        (self.decode)(&send(&self.client.with_consent(), self.route, self.request).await?)
+    }
+
     /// Asks the daemon what the request would do. Nothing changes.
     #[doc(hidden)]
     pub async fn plan(self) -> Result<ActionPlan, Error> {

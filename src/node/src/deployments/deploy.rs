@@ -10,6 +10,7 @@ use std::{
 };
 
 use fizz_cluster::state::{DesiredState, ServiceRecord, Stage, Template};
+use fizz_compose::project::normalise_name;
 use fizz_model::{
     ImageId, ServiceKey, ServiceName, TemplateHash,
     spec::{ExtendedProject, ProjectSpec, ServiceSpec},
@@ -250,6 +251,7 @@ fn plan_data(
     model: &mut Value,
 ) -> (Vec<DataChange>, BTreeSet<EmptyStart>) {
     let existing = request.existing_volumes.keys().chain(&request.external_volumes);
+    let folder = request.working_dir.rsplit(['/', '\\']).next().unwrap_or_default();
     let planned = PlannedServices {
         project: next.project,
         applied,
@@ -257,6 +259,7 @@ fn plan_data(
         orphans,
         renews_volumes: request.renew_volumes,
         sees_other_projects: request.sees_other_projects,
+        has_name_of_folder: normalise_name(folder) == next.project.name.as_str(),
         existing: &existing.map(String::as_str).collect(),
     };
     let renames = next.renames(&[model]);

@@ -290,6 +290,7 @@ fn plan_mounts(
         orphans: &[],
         renews_volumes: false,
         sees_other_projects: false,
+        has_name_of_folder: false,
         existing: &BTreeSet::new(),
     };
     let renames = next.renames(&[model, target_model]);

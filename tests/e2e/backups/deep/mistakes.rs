@@ -116,9 +116,9 @@ fn the_good_backup_outlives_safety_backups_of_damaged_and_of_lost_data() {
     nodes.run("a", &["-p", "shop", "start", "db"]);
     assert_eq!(sql(&shop, "SELECT count(*) FROM orders"), "100");
 
-    nodes.run("a", &["volume", "rm-backup", "shop_data", &damaged]);
+    nodes.run("a", &["volume", "rm-backup", "--yes", "shop_data", &damaged]);
     assert_eq!(last_backup(), shop.snapshots("a", "shop_data")[0]["created_ms"].as_u64());
-    nodes.run("a", &["volume", "rm-backup", "shop_data", "good"]);
+    nodes.run("a", &["volume", "rm-backup", "--yes", "shop_data", "good"]);
     assert_eq!(last_backup(), None);
     nodes.run("a", &["-p", "shop", "stop", "db"]);
     let error = nodes.expect_error("a", &["volume", "restore", "shop_data"]);

@@ -64,15 +64,15 @@ fn a_replicas_volume_is_moved_backed_up_and_reset_while_the_other_keeps_running(
         let error = nodes.expect_error("a", &["-p", "shop", "scale", "db=2"]);
         assert!(error.contains("`fizz volume reset shop_data-2`"), "{error}");
     };
-    let content_after = |command: &str| {
-        nodes.run("a", &["volume", command, "shop_data-2"]);
+    let content_after = |command: &[&str]| {
+        nodes.run("a", &[&["volume"], command, &["shop_data-2"]].concat());
         nodes.wait_until("the second replica runs", || container(nodes, "2").is_some());
         nodes.run("a", &["-p", "shop", "start", "--wait"]);
         sh(nodes, "2", "cat /data/row 2>/dev/null || echo empty")
     };
     lose_volume();
-    assert_eq!(content_after("restore"), "2");
+    assert_eq!(content_after(&["restore"]), "2");
     lose_volume();
-    assert_eq!(content_after("reset"), "empty");
+    assert_eq!(content_after(&["reset", "--yes"]), "empty");
     assert_eq!((container(nodes, "1"), sh(nodes, "1", "cat /data/row")), (Some(first), "1".into()));
 }

@@ -56,7 +56,7 @@ fn a_change_to_data_waits_for_an_approval_of_that_commit() {
     assert_contains(&shop.expect_sync_error(), "fizz git approve approved");
     shop.lab.wait_for_problem("the source of approved waits for approval");
     assert_eq!(shop.exec("web", "ls /data"), "rows");
-    assert_contains(&shop.run(&["git", "approve"]), "approved_first");
+    assert_contains(&shop.run(&["git", "approve", "--yes"]), "approved_first");
     assert_eq!(shop.exec("web", "ls /data"), "");
     assert!(!shop.lab.status().contains("approved waits"));
 
@@ -102,7 +102,7 @@ fn up_needs_a_pause_and_down_pauses() {
     assert_contains(&shop.expect_sync_error(), "fizz git resume paused");
     assert_eq!(shop.word(), "local");
     assert_contains(&shop.expect_error(&["git", "resume"]), "variable WORD will change");
-    shop.run(&["git", "approve"]);
+    shop.run(&["git", "approve", "--yes"]);
     assert_eq!(shop.word(), "two");
 
     shop.run(&["down"]);

@@ -140,7 +140,7 @@ fn a_variable_waits_after_a_rollback_to_a_version_of_a_user() {
     shop.add(&[]);
     shop.run(&["rollback"]);
     set_log(&shop, "debug", "awaiting_approval");
-    assert_contains(&shop.run(&["git", "approve"]), "a version that a user has replaced");
+    assert_contains(&shop.run(&["git", "approve", "--yes"]), "a version that a user has replaced");
     assert_eq!(shop.exec("web", "echo $LOG"), "debug");
 }
 
@@ -155,7 +155,7 @@ fn a_commit_waits_without_blaming_variables_when_the_last_one_has_left_the_histo
     let error = shop.expect_error(&["git", "resume"]);
     assert_contains(&error, "that version is no longer in the history");
     assert!(!error.contains("variables"), "{error}");
-    shop.run(&["git", "approve"]);
+    shop.run(&["git", "approve", "--yes"]);
     shop.repository.commit_word("three");
     shop.sync();
     assert_eq!(shop.word(), "three");

@@ -84,6 +84,9 @@ pub(crate) struct RunArgs {
     /// Remove containers for services not defined in the Compose file
     #[arg(long)]
     pub(crate) remove_orphans: bool,
+    /// Don't ask to confirm changes to data
+    #[arg(short, long)]
+    pub(crate) yes: bool,
     /// The service
     pub(crate) service: String,
     /// The command and its arguments

@@ -15,7 +15,7 @@ use fizz_wire::Deploy;
 
 use super::args::RunArgs;
 use crate::{
-    deployment::{plan, watch::ProjectWatcher},
+    deployment::{data_plan, plan, watch::ProjectWatcher},
     error::CliError,
     images::image_progress::{self, Quiet},
     invocation::Invocation,
@@ -66,7 +66,9 @@ pub(super) async fn deploy_missing(
         }
         return Ok(());
     }
-    let deployed = deploy::submit(client, &request).await?;
+    let questions = Vec::from_iter(plan.data.into_iter().filter(|it| it.needs_confirmation()));
+    data_plan::show_and_confirm(invocation, &questions, args.yes)?;
+    let deployed = deploy::submit(&invocation.client_with_answer(), &request).await?;
     let filter: ServiceFilter =
         services.iter().filter(|service| **service != args.service).cloned().collect();
     wait_for_dependencies(&mut watch, &needed, &filter, deployed.event).await

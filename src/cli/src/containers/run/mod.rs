@@ -42,7 +42,7 @@ pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), Cl
     let tty = !args.no_tty && !args.detach && terminal::is_interactive();
     let request = run_request(&args, tty, &invocation.output)?;
     if args.remove_orphans {
-        remove_orphans(invocation, &args.service).await?;
+        remove_orphans(invocation, &args).await?;
     }
     let was_deployed = target.is_deployed(&args.service);
     if was_deployed && (args.build || args.pull == Some(PullWhen::Always)) {
@@ -90,8 +90,9 @@ pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), Cl
     }
 }
 
-/// Removes the deployed services that the Compose files lack. It fails if `service` is one of them.
-async fn remove_orphans(invocation: &Invocation, service: &str) -> Result<(), CliError> {
+/// Removes the deployed services that the Compose files lack. It fails if the service to run is one of them.
+async fn remove_orphans(invocation: &Invocation, args: &RunArgs) -> Result<(), CliError> {
+    let service = args.service.as_str();
     let outline = match Outline::load(&invocation.globals.project_options(), true) {
         Err(CliError::NoComposeFile(_)) => {
             let why =
@@ -103,7 +104,7 @@ async fn remove_orphans(invocation: &Invocation, service: &str) -> Result<(), Cl
     if !outline.services.contains_key(service) {
         return Err(no_such_service(service, outline.services.keys().map(String::as_str)));
     }
-    down::remove_orphans(invocation).await
+    down::remove_orphans(invocation, args.yes).await
 }
 
 /// Waits until the container runtime has created a container, and returns the runtime's id for it.

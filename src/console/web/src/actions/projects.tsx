@@ -1,6 +1,6 @@
 // The actions on a whole project. Some can be limited to one of its services.
 
-import { post, url, withQuery } from "../api/http";
+import { post, request, url, withQuery } from "../api/http";
 import type { Commit, Plan, ProjectVersion } from "../api/types";
 import { hasSnapshots, servicesOf, sourceOf } from "../state/cluster";
 import { EditingRefused } from "../ui/source";
@@ -91,7 +91,8 @@ async function prepareRollback(
   const path = url`/v1/deployments/${project}/rollback`;
   const plan = await post<Plan>(path, { ...target, dry_run: true });
   // The node refuses if someone has changed the project since the plan.
-  const run = (): Promise<string> => post(path, { ...target, if_version: plan.version }).then(() => result);
+  const body = { ...target, if_version: plan.version };
+  const run = (): Promise<string> => request(path, { method: "POST", body, isConfirmed: true }).then(() => result);
   return {
     plan: (
       <>

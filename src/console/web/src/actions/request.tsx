@@ -64,7 +64,7 @@ export async function prepareRequest<T>({ path, body, result, note }: Change<T>)
   return {
     plan: [<Details plan={plan} />, note],
     async run() {
-      const { data } = await request<T>(path, options);
+      const { data } = await request<T>(path, { ...options, isConfirmed: true });
       return typeof result === "string" ? result : result(data);
     },
   };

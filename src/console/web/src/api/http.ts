@@ -68,6 +68,8 @@ interface Options {
   signal?: AbortSignal;
   /** A credential to try in place of the stored one. */
   token?: string;
+  /** The user has seen the plan of the request, and agrees to what it does to data. */
+  isConfirmed?: boolean;
 }
 
 export async function request<T>(path: string, options: Options = {}): Promise<Reply<T>> {
@@ -75,7 +77,7 @@ export async function request<T>(path: string, options: Options = {}): Promise<R
   const response = await fetch(path, {
     method: options.method,
     body: options.body === undefined ? null : JSON.stringify(options.body),
-    headers: { authorization: `Bearer ${token}` },
+    headers: { authorization: `Bearer ${token}`, ...(options.isConfirmed && { "fizz-yes": "true" }) },
     signal: options.signal,
   });
   const isJson = response.headers.get("content-type")?.includes("json") ?? false;

@@ -28,7 +28,8 @@ use crate::{
 pub(crate) fn data_changes(store: &Store, planned: &PlannedServices<'_>) -> Vec<DataChange> {
     let planner = Planner::new(store, planned);
     let left_behind = planner.left_behind();
-    let mut changes = planner.starting_empty(!left_behind.is_empty());
+    let is_any_left_behind = left_behind.iter().any(|it| it.effect == DataEffect::LeftBehind);
+    let mut changes = planner.starting_empty(is_any_left_behind);
     changes.extend(left_behind);
     changes.extend(planner.remounted());
     changes.extend(planner.second_writers());
@@ -158,7 +159,13 @@ impl Planner<'_> {
             "belongs to project {0}, which has the same services; if that is this project, use `-p {0}`",
             record.project
         );
-        Some(self.change(DataEffect::LeftBehind, key, record, &cause))
+        // A second copy of a project under a name of its own, such as one for staging, is meant to start empty.
+        let effect = if self.planned.has_name_of_folder {
+            DataEffect::LeftBehind
+        } else {
+            DataEffect::Namesake
+        };
+        Some(self.change(effect, key, record, &cause))
     }
 
     /// The new data of services that have used data, or all new data if other data is left behind.

@@ -32,6 +32,8 @@ pub(crate) struct PlannedServices<'a> {
     pub(crate) renews_volumes: bool,
     /// Whether the plan may name projects that share nothing with this one.
     pub(crate) sees_other_projects: bool,
+    /// Whether the project has the name of its folder, which nobody may have chosen.
+    pub(crate) has_name_of_folder: bool,
     /// The volumes that nodes have, although they may have no records yet.
     pub(crate) existing: &'a BTreeSet<&'a str>,
 }

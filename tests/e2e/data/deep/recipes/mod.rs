@@ -140,7 +140,8 @@ impl Recipe {
             self.name
         );
         fs::write(&self.overrides.0, format!("services:\n{}{client}", services.concat())).unwrap();
-        let mut up = self.nodes.fizz("a", &["-f", &file, "-f", &self.overrides.0, "up", "--wait"]);
+        let mut up =
+            self.nodes.fizz("a", &["-f", &file, "-f", &self.overrides.0, "up", "--wait", "--yes"]);
         let output = up
             .env("REDIS_MEMBERS", self.members.get().to_string())
             .envs([("POSTGRES_PASSWORD", "secret"), ("REDIS_PASSWORD", "secret")])
