@@ -12,7 +12,7 @@ from judge import Violation
 from writes import Writes
 
 # These commands start a project's one-shot services. Every step that pushes a commit runs `fizz git`, too.
-REQUESTS = {"up", "start", "restart", "rollback", "init", "git", "env"}
+REQUESTS = {"up", "start", "restart", "--run-migrations", "init", "git", "env"}
 # The site's migration uses this secret, so its rotation runs the migration again, as the plan announces.
 ROTATION = {"rotate", "postgres_password"}
 

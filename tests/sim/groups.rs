@@ -132,6 +132,7 @@ impl Simulation {
                 service: None,
                 version: None,
                 content: None,
+                runs_migrations: false,
                 if_version: None,
                 dry_run: false,
             })),

@@ -151,6 +151,7 @@ impl Simulation {
             service: None,
             version: Some(target.version),
             content: None,
+            runs_migrations: false,
             if_version: None,
             dry_run: false,
         };

@@ -308,6 +308,7 @@ impl Simulation {
                     service: None,
                     version: None,
                     content: None,
+                    runs_migrations: true,
                     if_version: None,
                     dry_run: false,
                 };

@@ -114,9 +114,6 @@ impl Node {
             Request::RollbackWithData(request) => {
                 roll_back(store, &request, RollbackMode::WithData, now)
             }
-            Request::RollbackWithoutMigrations(request) => {
-                roll_back(store, &request, RollbackMode::WithoutMigrations, now)
-            }
             Request::Migrate(request) => migrate(store, &request, now),
             Request::Explain(key) => explain(store, &key, now),
             Request::PlanScale(key, replicas) => plan_scale(store, &key, replicas, now),

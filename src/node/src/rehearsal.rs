@@ -59,9 +59,9 @@ impl Node {
 #[expect(clippy::wildcard_enum_match_arm, reason = "new requests get no such field")]
 pub(super) fn take_dry_run(request: &mut Request) -> bool {
     match request {
-        Request::Rollback(request)
-        | Request::RollbackWithData(request)
-        | Request::RollbackWithoutMigrations(request) => mem::take(&mut request.dry_run),
+        Request::Rollback(request) | Request::RollbackWithData(request) => {
+            mem::take(&mut request.dry_run)
+        }
         Request::Migrate(request) => mem::take(&mut request.dry_run),
         Request::RotateSecret(request) => mem::take(&mut request.dry_run),
         Request::Rebalance { dry_run } => mem::take(dry_run),

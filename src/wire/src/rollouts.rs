@@ -277,7 +277,10 @@ pub struct Rollback {
     /// Also return the data to its snapshot from the end of that version (`x-fizz.update.snapshot`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub with_data: bool,
-    /// Do not run the migrations of that version.
+    /// Run the migrations and jobs of that version again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub run_migrations: bool,
+    /// Do not run them, which is the default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_migrations: bool,
 }

@@ -3,6 +3,7 @@
 mod basics;
 mod build_secrets;
 mod deep;
+mod going_back;
 mod image_updates;
 mod lab;
 mod previews;

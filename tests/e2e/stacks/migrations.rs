@@ -74,11 +74,46 @@ fn a_version_waits_for_the_earlier_migration_and_a_rollback_outlasts_its_own() {
         "begin 1\nend 1\nbegin 2\nend 2\nbegin 3\nend 3"
     );
 
-    stack.fizz(&["rollback", &stack.project, "1"]).expect_success().stderr_contains(&[
-        "its migration migrate has failed",
-        "Version 4 has restored version 1.",
-    ]);
+    stack
+        .fizz(&["rollback", &stack.project, "1", "--run-migrations"])
+        .expect_success()
+        .stderr_contains(&[
+            "its migration migrate has failed",
+            "Version 4 has restored version 1.",
+        ]);
     assert_eq!(stack.exec("web-1", "echo $RELEASE").trim(), "1");
     assert_eq!(current(&stack)["serves"][0], "web");
+    stack.down();
+}
+
+#[test]
+fn a_rollback_keeps_the_table_that_the_earlier_migration_would_drop() {
+    let file = r#"
+services:
+  migrate:
+    image: busybox
+    environment: {TABLES: $TABLES}
+    command: [sh, -c, 'cd /data; touch $$TABLES; for t in *; do echo $$TABLES | grep -qw $$t || rm $$t; done']
+    volumes: ["data:/data"]
+  web:
+    image: busybox
+    environment: {TABLES: $TABLES}
+    command: [sleep, "3600"]
+    stop_grace_period: 0s
+    volumes: ["data:/data"]
+    deploy: {update_config: {monitor: 1s}}
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes:
+  data:
+"#;
+    let mut stack = Stack::new("declarative", file);
+    for tables in ["orders", "orders reviews"] {
+        stack.set("TABLES", tables);
+        stack.up();
+    }
+    stack.exec("web-1", "echo five-stars >/data/reviews");
+
+    stack.fizz(&["rollback"]).expect_success();
+    assert_eq!(stack.exec("web-1", "echo $TABLES $(cat /data/reviews)"), "orders five-stars");
     stack.down();
 }

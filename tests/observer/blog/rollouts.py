@@ -18,6 +18,10 @@ SLOW_SECONDS = 4
 PREPARATION_SECONDS = 30
 
 
+def skips_migrations(change: Change) -> bool:
+    return change.way == "rollback" and "--run-migrations" not in change.terminal.words
+
+
 class Rollouts:
     def __init__(self, fizz: CommandLine, judge: Judge, logbook: Logbook) -> None:
         self.fizz = fizz
@@ -92,7 +96,7 @@ class Rollouts:
             previous.superseded = time.time()
         self.last = change
         self.changes.append(change)
-        if not change.behind or change.way == "rotation" or "--skip-migrations" in change.terminal.words:
+        if not change.behind or change.way == "rotation" or skips_migrations(change):
             return
         if change.version.key != change.behind[0].key:
             self.history.expect(11, lambda: self.history.find_silent_wait(change))
@@ -161,7 +165,7 @@ class Rollouts:
         runs = self.logbook.since(change.began, key, "migration")
         # An earlier change to the same release, by the operator or after a failure, explains a migration or its lack.
         is_alone = len(self.changes) == 1
-        if "--skip-migrations" in change.terminal.words:
+        if skips_migrations(change):
             return f"{runs[0]} has run, although the rollback was to skip it" if runs and is_alone else None
         if not runs and is_alone and WEBS <= len(self.logbook.since(change.began, key, "web")):
             return f"the migration of {change} has not run"

@@ -90,10 +90,9 @@ def rollback(blog: Blog, to: str, migrations: str, until: str) -> None:
     targets = earlier_versions(blog)
     if not targets:
         raise Skipped("no other release has served yet")
-    skips = migrations == "skip" and blog.fizz.has("rollback --skip-migrations")
     number = targets[0 if to == "last" else -1]
     is_obvious = blog.rollouts.is_at_rest and number == blog.history.newest()["version"] - 1
-    blog.roll_back(number, *(["--skip-migrations"] if skips else []), names_version=not is_obvious)
+    blog.roll_back(number, *(["--run-migrations"] if migrations == "run" else []), names_version=not is_obvious)
     blog.go_on_until(until)
 
 

@@ -74,7 +74,6 @@ def push_failing_version(reader: Reader, machines: Machines, laptop: str) -> Non
     reader.run(laptop, "curl")
     assert "back to 1" in reader.run(SERVER, "fizz history")
     reader.run(SERVER, "fizz history shop --logs")
-    # A reader is slower than the rollback's migration. `fizz rollback` skips a version that is superseded before that ends.
     wait_until("version 3 has rolled out", lambda: "rolling out" not in machines.shell(SERVER, "fizz history shop"))
 
 
@@ -89,7 +88,6 @@ def fix(reader: Reader, machines: Machines, laptop: str) -> None:
 def roll_back(reader: Reader, machines: Machines, laptop: str) -> None:
     reader.run(SERVER, "fizz rollback", varying=("85a99e7",))
     reader.run(laptop, "curl")
-    reader.run(SERVER, "fizz alert ack")
     assert "in a rollback" not in machines.shell(SERVER, "fizz status", check=False)
     reader.run(laptop, "git restore")
     reader.run(laptop, "git commit")

@@ -57,16 +57,7 @@ pub(super) async fn roll_back(
 ) -> ApiResult<Response> {
     let dry_run = payload.dry_run;
     let with_data = payload.with_data;
-    let variant = match (with_data, payload.skip_migrations) {
-        (false, false) => Request::Rollback,
-        (true, false) => Request::RollbackWithData,
-        (false, true) => Request::RollbackWithoutMigrations,
-        (true, true) => {
-            let problem =
-                "skip_migrations: can't be combined with `with_data`; set only one of them";
-            return Err(ApiError::Invalid(vec![problem.to_owned()]));
-        }
-    };
+    let variant = if with_data { Request::RollbackWithData } else { Request::Rollback };
     let mut request = rollback_request(&project, payload)?;
     if with_data {
         choose_version_with_data(&app, &mut request).await?;
@@ -161,11 +152,22 @@ fn rollback_request(project: &str, payload: wire::Rollback) -> ApiResult<Rollbac
     if payload.content.is_some() && payload.version.is_none() {
         problems.push("content: selects among versions of one number; set `version`".to_owned());
     }
+    if payload.run_migrations && payload.skip_migrations {
+        problems.push("skip_migrations: contradicts `run_migrations`; set only one".to_owned());
+    }
     if !problems.is_empty() {
         return Err(ApiError::Invalid(problems));
     }
-    let wire::Rollback { version, content, if_version, dry_run, .. } = payload;
-    Ok(RollbackRequest { project, service, version, content, if_version, dry_run })
+    let wire::Rollback { version, content, run_migrations, if_version, dry_run, .. } = payload;
+    Ok(RollbackRequest {
+        project,
+        service,
+        version,
+        content,
+        runs_migrations: run_migrations,
+        if_version,
+        dry_run,
+    })
 }
 
 /// Pauses, resumes, promotes or aborts rollouts.

@@ -69,8 +69,11 @@ pub(crate) struct RollbackArgs {
     /// Also return the data to its snapshot from the end of that version (x-fizz.update.snapshot)
     #[arg(long)]
     pub(crate) with_data: bool,
-    /// Don't run the migrations of that version, and don't wait for one that is running
-    #[arg(long, conflicts_with = "with_data")]
+    /// Run the migrations and jobs of that version again, on the present data
+    #[arg(long)]
+    pub(crate) run_migrations: bool,
+    /// Don't run the migrations of that version, which is the default
+    #[arg(long, conflicts_with = "run_migrations")]
     pub(crate) skip_migrations: bool,
     /// Don't wait for the rollout to finish
     #[arg(short, long)]
@@ -228,6 +231,7 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
     request.version = args.version.as_ref().map(|version| version.number);
     request.content = args.version.and_then(|version| version.content);
     request.with_data = args.with_data;
+    request.run_migrations = args.run_migrations;
     request.skip_migrations = args.skip_migrations;
     let options = PlanOptions { detach: args.detach, yes: args.yes, force: args.force };
     let apply = async |version| {

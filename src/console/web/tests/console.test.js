@@ -343,7 +343,7 @@ describe("the console", () => {
     await Promise.all(updates);
   });
 
-  it("shows the last lines of a failed version with its problem, and rolls back without migrations", async () => {
+  it("shows the last lines of a failed version with its problem, and rolls back", async () => {
     const problems = page.getByRole("list", { name: "Problems" });
     await problems.getByRole("figure").getByText("no such column").first().waitFor();
     assert.equal(await problems.locator(".command").count(), 0);
@@ -358,13 +358,16 @@ describe("the console", () => {
     await page.goBack();
     await problems.getByRole("button", { name: "Roll back ledger to version 1" }).first().click();
     const dialog = page.getByRole("dialog");
-    await dialog.getByLabel("Skip the migrations").check();
-    await shows(dialog, "fizz rollback ledger 1 --skip-migrations");
+    await dialog.getByLabel("Run the migrations").check();
+    await shows(dialog, "fizz rollback ledger 1 --run-migrations");
+    await dialog.getByLabel("Run the migrations").uncheck();
+    await dialog.getByText("--run-migrations").waitFor({ state: "detached" });
     const [sent] = await Promise.all([
       page.waitForRequest((it) => it.url().endsWith("/rollback") && !it.postDataJSON().dry_run),
       confirm(dialog),
     ]);
-    assert.equal(sent.postDataJSON().skip_migrations, true);
+    assert.equal(sent.postDataJSON().run_migrations, undefined);
+    assert.equal(sent.headers()["fizz-yes"], "true");
     await version(page, /^Version 4 serving.*Rollback to 1.*Deployed/);
     await fizz("-p", "ledger", "down");
   });

@@ -55,6 +55,15 @@ pub(super) fn missing_approval(
     if let Some(undone) = job.undone_rollback {
         changes.push(Change::new(format!("project {}", job.project), undone.message().to_owned()));
     }
+    if let Some(why) = &job.lower_tag {
+        changes.push(Change::new(format!("project {}", job.project), why.clone()));
+    }
+    for service in plan.services.iter().filter(|it| job.later_services.contains(&it.service)) {
+        if service.action == PlannedAction::Replace {
+            let message = "returns to an earlier version, although a later one has opened its data";
+            changes.push(Change::new(format!("service {}", service.service), message.to_owned()));
+        }
+    }
     if let Some(running) = &job.taken_over {
         changes.extend(takeover_changes(job, running, project, plan)?);
     }

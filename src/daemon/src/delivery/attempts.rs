@@ -20,6 +20,7 @@ use tracing::{info, warn};
 
 use super::{
     Delivery,
+    downgrades::{followed_tag, lower_tag},
     export::{SharedRoot, commit_of},
     failure::Failure,
     job::Outcome,
@@ -115,7 +116,9 @@ struct Attempt<'a> {
     failures: Option<Failures>,
     /// The source of the version that runs.
     running: Option<Provenance>,
-    /// What its version records about the variables.
+    /// The source of the version that was deployed last, even if it was rolled back since.
+    last: Option<Provenance>,
+    /// What its version records about the variables and the tag.
     next: Provenance,
     /// The rollback that changed variables must not undo.
     rollback: Option<Rollback>,
@@ -149,6 +152,7 @@ impl<'a> Attempt<'a> {
             status,
             failures,
             running: source.running(),
+            last: source.last_version().or_else(|| source.running()),
             next: source.next_provenance(),
             rollback: if source.has_changed_variables() { source.rollback() } else { None },
             is_outdated: false,
@@ -258,6 +262,14 @@ impl<'a> Attempt<'a> {
                 .running
                 .as_ref()
                 .is_some_and(|it| it.commit == commit && it.file == self.next.file);
+
+        if let Some(((_, reference), references)) = self.source.git.as_ref().zip(references)
+            && selection.skipped.is_none()
+        {
+            self.next.tag = followed_tag(reference, references).map(|(name, _)| name.clone());
+            selection.job.lower_tag =
+                self.last.as_ref().and_then(|last| lower_tag(reference, references, last));
+        }
         Ok(selection)
     }
 
@@ -316,7 +328,17 @@ impl<'a> Attempt<'a> {
     /// Loads the selected files, and deploys them if they change the project.
     async fn apply(&mut self, selection: Selection) -> Result<SourceStage, Failure> {
         let delivery = self.delivery;
-        let Selection { root, job, skipped } = selection;
+        let Selection { root, mut job, skipped } = selection;
+        let commit = commit_of(&root).map(|it| (it.id, it.subject));
+        let has_own_files = |it: &&Provenance| it.commit == commit && it.file == self.next.file;
+        if let Some(running) = self.running.as_ref().filter(has_own_files) {
+            job.later_services.clone_from(&running.later_services);
+            // The selected tag may be that of a newer commit, in whose place this one is deployed.
+            if commit != self.status.commit {
+                self.next.tag.clone_from(&running.tag);
+            }
+        }
+
         let unchanged = job.unchanged.clone();
         let changed_variables = self.changed_variables();
         if let Some(line) = &changed_variables {
@@ -364,7 +386,6 @@ impl<'a> Attempt<'a> {
                 let earlier =
                     self.status.deployed.map(|(time, _)| time + Millis(1)).unwrap_or_default();
                 let time_ms = delivery.now().max(earlier).max(self.source.forced).0;
-                let commit = commit_of(&root).map(|it| (it.id, it.subject));
                 let provenance = Provenance {
                     commit,
                     author: commit_of(&root).map(|it| it.author),

@@ -50,6 +50,10 @@ pub(super) struct Job {
     pub(super) taken_over: Option<Inventory>,
     /// Set if the files may be those that a user has rolled back.
     pub(super) undone_rollback: Option<UndoneRollback>,
+    /// Why the files may be those of a lower version than the source has deployed last.
+    pub(super) lower_tag: Option<String>,
+    /// The services that run a later version than these files have, and have opened their data with it.
+    pub(super) later_services: BTreeSet<String>,
     /// The path of the API's socket in the loader's root.
     pub(super) socket: String,
 }

@@ -6,6 +6,7 @@ mod approval;
 mod attempts;
 mod commit_statuses;
 mod dotenv;
+mod downgrades;
 mod export;
 mod failed_rollouts;
 mod failure;

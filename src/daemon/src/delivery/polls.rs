@@ -24,12 +24,17 @@ const PUSH_INTERVAL: Duration = Duration::from_secs(1);
 const POLLS_MAX: usize = 8;
 
 /// The commit of each reference of a repository, by its full name.
-pub(super) struct References(BTreeMap<String, String>);
+pub(super) struct References(pub(super) BTreeMap<String, String>);
 
 impl References {
     /// The name and the commit of the one that a source follows.
     pub(super) fn select(&self, reference: &GitRef) -> Option<(&String, &String)> {
         self.0.get_key_value(reference.select(self.0.keys().map(String::as_str))?)
+    }
+
+    /// The names of those that point to a commit.
+    pub(super) fn names_of(&self, commit: &str) -> impl Iterator<Item = &String> {
+        self.0.iter().filter(move |(_, other)| *other == commit).map(|(name, _)| name)
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
     Activity, EventSubject, Now, RuntimeStatus,
     deployments::{
         cron::next_cron_check, init::roll_back_init_containers, lookup::removal_of,
-        watches::record_rollout_ends,
+        opened_data::pause_on_opened_data, watches::record_rollout_ends,
     },
     health::HealthChecker,
     placement::{
@@ -407,6 +407,7 @@ fn remove_services_changed_during_removal(store: &mut Store, project: &ProjectNa
 
 /// Writes the outcome of a service's rollout.
 fn write_rollout_outcome(store: &mut Store, key: &ServiceKey, outcome: RolloutOutcome, now: Now) {
+    let outcome = pause_on_opened_data(store, key, outcome);
     let (state, reason) = match &outcome {
         RolloutOutcome::Succeeded => ("done", None),
         RolloutOutcome::Pause(reason) => ("paused", Some(reason.clone())),

@@ -17,6 +17,7 @@ pub(super) mod lookup;
 pub(super) mod migrate;
 mod next_transition;
 mod novelty;
+pub(super) mod opened_data;
 mod orphaned_migrations;
 pub(super) mod mesh;
 pub(super) mod planned_groups;

@@ -29,11 +29,12 @@ use super::{
     lookup::{refuse_during_removal, service_keys},
     mesh::hash_for_rollback,
     novelty::Novelty,
+    opened_data::KeptServices,
     planned_members::departure_warnings,
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
-    skipped_migrations::skip_migrations,
+    skipped_migrations::{skip_completed_services, skip_migrations},
     watches::{crash_loop_of, is_abandoned, is_marked, is_undone},
 };
 use crate::{
@@ -54,6 +55,7 @@ use crate::{
     preflight,
     projects::{definition, renames::set_renames, transition::deployed_services},
     secrets::mounts::lost_secret_errors,
+    sources::Provenance,
     store::Store,
 };
 
@@ -115,13 +117,13 @@ fn has_only_canaries(store: &Store, key: &ServiceKey) -> bool {
     record.previous.is_some() && updated <= canaries as usize
 }
 
-/// What a rollback does to the data of the project.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RollbackMode {
-    /// Only the migrations of the target version may change the data.
+/// What a rollback takes back.
+#[derive(Clone, Copy)]
+pub(crate) enum RollbackMode<'a> {
+    /// The services that the request selects. The data stays as it is.
     Plain,
-    /// Those migrations do not run.
-    WithoutMigrations,
+    /// Nobody has asked for it, so these services stay as they are, too.
+    Automatic(&'a KeptServices),
     /// The data returns to its snapshots from the end of the target version.
     WithData,
 }
@@ -130,17 +132,17 @@ pub(crate) enum RollbackMode {
 pub(crate) fn roll_back(
     store: &mut Store,
     request: &RollbackRequest,
-    mode: RollbackMode,
+    mode: RollbackMode<'_>,
     now: Now,
 ) -> Result<Response, Refusal> {
     let name = &request.project;
     refuse_during_removal(store, name)?;
     let deployment = deployment_at_version(store, name, request.if_version)?;
-    let (target, record) = match mode {
-        RollbackMode::Plain | RollbackMode::WithoutMigrations => {
-            rollback_target(&store.state, request)?
-        }
-        RollbackMode::WithData => target_with_data(&store.state, request)?,
+    let restores_data = matches!(mode, RollbackMode::WithData);
+    let (target, record) = if restores_data {
+        target_with_data(&store.state, request)?
+    } else {
+        rollback_target(&store.state, request)?
     };
     let services =
         record.services.iter().map(|(name, template)| (name.clone(), &*template.definition));
@@ -151,8 +153,14 @@ pub(crate) fn roll_back(
         Some(_) => (deployment.model.parse().unwrap_or_default(), vec![]),
         None => (target_model.clone(), orphans(store, &target_spec, &[], true).1),
     };
+    let mut restored = record.services.clone();
+    if let RollbackMode::Automatic(kept) = mode {
+        restored.retain(|service, _| !kept.all.contains(service));
+        removed.retain(|key| !kept.all.contains(&key.service));
+        Provenance::add_later_services(&mut model, &kept.with_data);
+    }
     let mut decisions = vec![];
-    for (service, template) in &record.services {
+    for (service, template) in &restored {
         if let Some(spec) = selected_spec(request, &target_spec, service) {
             let key = ServiceKey { project: name.clone(), service: service.clone() };
             let template = definition::save_top_level_entries(template, &target_model, &mut model);
@@ -167,8 +175,10 @@ pub(crate) fn roll_back(
     let applied = decisions.iter().map(|decision| decision.plan.service.clone()).collect();
     removed.extend(obsolete_init_containers(store, &target_spec, &applied));
     check_rollback(store, &target_spec, &decisions, deployment.overlay)?;
-    if mode == RollbackMode::WithoutMigrations {
+    let mut warnings = departure_warnings(store, &target_spec, &decisions);
+    if !request.runs_migrations {
         skip_migrations(store, &target_spec, &mut decisions)?;
+        warnings.extend(skip_completed_services(store, &target_spec, &mut decisions, now));
     }
     let next = NextVersion::new(store, &target_spec, &[], &decisions, &removed);
     let takeovers = next.takeovers();
@@ -179,14 +189,14 @@ pub(crate) fn roll_back(
         overlay: deployment.overlay,
         imports: import_changes(store, request.service.is_none().then_some(&target_spec)),
         data: plan_mounts(&next, &applied, &target_model, &mut model),
-        warnings: departure_warnings(store, &target_spec, &decisions),
+        warnings,
         ..DeploymentPlan::default()
     };
     if deployment.overlay {
         plan.warnings.extend(lost_network_warnings(store, &target_spec, &applied));
     }
     let mut reverts = vec![];
-    if mode == RollbackMode::WithData {
+    if restores_data {
         let snapshots = snapshots_of_version(&store.state, (&target, &record))?;
         reverts = plan_data(store, &target, &snapshots, (&decisions, &removed), &mut plan, now)?;
         abandon_later_versions(&mut decisions);
@@ -206,7 +216,7 @@ pub(crate) fn roll_back(
         files: &deployment.files,
         version: plan.version,
         rollback_to: Some(target.version),
-        restores_data: mode == RollbackMode::WithData,
+        restores_data,
         uses_mesh: deployment.overlay,
         grace: None,
         secrets: vec![],

@@ -91,8 +91,6 @@ requests! {
     Rollback(request: Box<RollbackRequest>) => USER_CHANGE,
     /// Roll back a deployment, and return its data to the snapshot from the end of that version.
     RollbackWithData(request: Box<RollbackRequest>) => USER_CHANGE,
-    /// Roll back a deployment, and do not run the migrations of that version.
-    RollbackWithoutMigrations(request: Box<RollbackRequest>) => USER_CHANGE,
     /// Move a deployment's networks to the mesh, which spans the nodes.
     Migrate(request: MigrateToMeshRequest) => USER_CHANGE,
     /// Explain the placement of a service's replicas.

@@ -238,6 +238,8 @@ pub struct RollbackRequest {
     pub version: Option<u64>,
     /// A prefix of the target's content hash, if several revisions have this version.
     pub content: Option<String>,
+    /// Run the migrations and jobs of the target version again.
+    pub runs_migrations: bool,
     /// Refuse if the deployment is no longer at this version.
     pub if_version: Option<u64>,
     /// Only plan the change.

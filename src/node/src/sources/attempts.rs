@@ -175,7 +175,8 @@ impl<'a> Source<'a> {
     }
 
     /// The version that the source deployed last, if it is still kept.
-    pub(super) fn last_version(&self) -> Option<Provenance> {
+    #[must_use]
+    pub fn last_version(&self) -> Option<Provenance> {
         let newest = self.versions().into_iter().max_by_key(Provenance::stamp)?;
         (Some(newest.stamp()) >= self.status.and_then(|it| it.deployed)).then_some(newest)
     }

@@ -1,5 +1,5 @@
-//! Rollouts that no user watches. If one service of such a version fails, the whole project is rolled back, whatever its
-//! `failure_action`.
+//! Rollouts that no user watches. If one service of such a version fails, the project is rolled back, whatever its
+//! `failure_action`. Only the services that have opened their data with that version keep it.
 
 use fizz_cluster::state::{
     ClusterState, FailedRolloutRecord, RolloutFailure, ServiceRecord, Stage, Template,

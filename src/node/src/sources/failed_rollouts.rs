@@ -9,7 +9,8 @@ use super::{AutomaticRollout, failures::REASON_CHARS_MAX};
 use crate::{
     Now, Refusal, RollbackRequest,
     deployments::{
-        rollout::{RollbackMode, roll_back},
+        opened_data::{KeptServices, explain_kept},
+        rollout::{RollbackMode, roll_back, rollback_target},
         watches::unmarked_version,
     },
     store::Store,
@@ -36,13 +37,19 @@ pub(super) fn fail_rollout(
         service: None,
         version: fallback,
         content: None,
+        runs_migrations: false,
         if_version: Some(version),
         dry_run: false,
     };
     let mut returned_to = None;
     if fallback.is_some() {
-        match roll_back(store, &request, RollbackMode::Plain, now) {
-            Ok(_) => returned_to = fallback,
+        match roll_back_except_data(store, &request, now) {
+            Ok(kept) => {
+                returned_to = fallback;
+                if !kept.with_data.is_empty() {
+                    reason = format!("{reason}; {}", explain_kept(&kept.with_data));
+                }
+            }
             Err(refusal) => reason = format!("{reason}; it can't be rolled back: {refusal}"),
         }
     }
@@ -54,4 +61,20 @@ pub(super) fn fail_rollout(
         returned_to,
     };
     Ok(Change::FailedRollout(project.clone(), Some(Arc::new(record))))
+}
+
+/// Rolls back all services but those that have opened their data with the failed version. Returns those.
+fn roll_back_except_data(
+    store: &mut Store,
+    request: &RollbackRequest,
+    now: Now,
+) -> Result<KeptServices, Refusal> {
+    let (_, target) = rollback_target(&store.state, request)?;
+    let kept = KeptServices::find(store, &request.project, &target)?;
+    if kept.leave_nothing_to_restore(store, &request.project, &target) {
+        return Err(Refusal::Conflict(explain_kept(&kept.with_data)));
+    }
+
+    roll_back(store, request, RollbackMode::Automatic(&kept), now)?;
+    Ok(kept)
 }

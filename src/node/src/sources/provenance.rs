@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_model::{ContentHash, ProjectName, WallTime};
+use fizz_model::{ContentHash, ProjectName, ServiceName, WallTime};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -38,6 +38,11 @@ pub struct Provenance {
     pub author: Option<String>,
     /// The parent, if it is a version of a preview.
     pub preview_of: Option<ProjectName>,
+    /// The full name of the tag that led to its commit. Releases before 0.8 record none.
+    pub tag: Option<String>,
+    /// The services that an automatic rollback has left on a later version than its files have, because of their data.
+    #[serde(default)]
+    pub later_services: BTreeSet<String>,
 }
 
 /// A commit that stays rolled back while variables change.
@@ -70,6 +75,16 @@ impl Provenance {
     /// Writes it into a model.
     pub fn add_to(&self, model: &mut Value) {
         model[KEY] = json!(self);
+    }
+
+    /// Adds to [`Self::later_services`] in a model, if that has a source.
+    pub(crate) fn add_later_services(model: &mut Value, services: &BTreeSet<ServiceName>) {
+        if !services.is_empty()
+            && let Some(mut own) = model.get(KEY).and_then(|it| Self::deserialize(it).ok())
+        {
+            own.later_services.extend(services.iter().map(ToString::to_string));
+            own.add_to(model);
+        }
     }
 
     /// Removes it from a user's model, unless it is that of the running version. It names a commit that a source may deploy

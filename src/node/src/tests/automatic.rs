@@ -16,7 +16,7 @@ use crate::{
 
 const DAY: u64 = 24 * 3_600_000;
 
-fn shop() -> ProjectName {
+pub(super) fn shop() -> ProjectName {
     "shop".parse().unwrap()
 }
 
@@ -30,7 +30,7 @@ fn deploy_automatically(harness: &mut Harness, services: Value) {
 }
 
 /// Does what the daemon does about a failing rollout. Returns the version to which the project has returned.
-fn fail(harness: &mut Harness) -> Option<u64> {
+pub(super) fn fail(harness: &mut Harness) -> Option<u64> {
     let (version, reason) = harness.view().failing_rollout(&shop()).unwrap();
     harness
         .request(Request::Source(shop(), Box::new(SourceRequest::FailRollout(version, reason))))

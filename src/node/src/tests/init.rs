@@ -174,7 +174,7 @@ fn a_rollback_restores_the_init_containers() {
     harness.up(web("web:2", &["c"]));
     harness.advance(10_000);
     harness.clear_log();
-    harness.roll_back(Some("web"), None).unwrap();
+    harness.roll_back_with_migrations(Some("web"), None).unwrap();
     harness.advance(10_000);
     assert_eq!(
         (harness.running(), harness.images("web")),
@@ -293,7 +293,9 @@ fn a_rollback_of_a_global_service_runs_init_containers_only_where_the_old_versio
         harness.advance(10_000);
     }
     harness.clear_log();
-    harness.roll_back(Some("web"), None).unwrap();
+    let refusal = harness.roll_back(Some("web"), None).unwrap_err().to_string();
+    assert!(refusal.contains("`--run-migrations`"), "{refusal}");
+    harness.roll_back_with_migrations(Some("web"), None).unwrap();
     harness.advance(10_000);
     assert_eq!(start_log(&harness), ["start shop-web-pre_start-0-1", "start shop-web-1"]);
 }
@@ -364,6 +366,6 @@ fn a_service_restored_by_a_rollback_waits_for_its_init_containers() {
     harness.exit_container("shop-web-pre_start-0-1", 0);
     harness.advance(10_000);
     harness.apply_verb(&["web"], ServiceVerb::Remove { force: true, volumes: false });
-    harness.roll_back(None, Some(1)).unwrap();
+    harness.roll_back_with_migrations(None, Some(1)).unwrap();
     assert_eq!(harness.running(), ["shop-web-pre_start-0-1"]);
 }

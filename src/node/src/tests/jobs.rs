@@ -32,6 +32,41 @@ fn a_completed_job_runs_again_only_after_a_change_of_its_definition_or_a_restart
 }
 
 #[test]
+fn a_rollback_does_not_run_the_earlier_job_again() {
+    let mut harness = Harness::new();
+    harness.exit_immediately("seed", 0);
+    for image in ["seed:1", "seed:2"] {
+        harness.up(json!({"seed": job(image)}));
+        harness.advance(10_000);
+    }
+    harness.clear_log();
+
+    harness.roll_back(None, None).unwrap();
+    harness.advance(10_000);
+    assert!(!harness.log().iter().any(|line| line.starts_with("start")), "{:?}", harness.log());
+    assert!(harness.is_ready("seed"));
+}
+
+#[test]
+fn neither_does_it_run_a_service_that_has_completed_although_nothing_waits_for_it() {
+    let mut harness = Harness::new();
+    harness.exit_immediately("migrate", 0);
+    for image in ["migrate:1", "migrate:2"] {
+        harness.up(json!({"migrate": {"image": image, "restart": "no"}}));
+        harness.advance(10_000);
+    }
+    harness.clear_log();
+
+    harness.roll_back(None, Some(1)).unwrap();
+    harness.advance(10_000);
+    assert!(!harness.log().iter().any(|line| line.starts_with("start")), "{:?}", harness.log());
+
+    harness.apply_verb(&["migrate"], ServiceVerb::Start);
+    harness.advance(10_000);
+    assert_eq!(harness.images("migrate"), ["migrate:1"]);
+}
+
+#[test]
 fn a_rollback_turns_a_service_into_a_job_again() {
     let mut harness = Harness::new();
     harness.exit_immediately("task", 0);
@@ -40,7 +75,7 @@ fn a_rollback_turns_a_service_into_a_job_again() {
     harness.up(json!({"task": {"image": "task:2"}}));
     assert_eq!(harness.images("task"), ["task:2"]);
     harness.exit_immediately("task", 0);
-    harness.roll_back(None, None).unwrap();
+    harness.roll_back_with_migrations(None, None).unwrap();
     assert_eq!((harness.images("task"), harness.running().len()), (vec!["task:1".to_owned()], 0));
     assert!(harness.is_ready("task"));
     let view = harness.view();

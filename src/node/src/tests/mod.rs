@@ -20,6 +20,7 @@ mod init;
 mod jobs;
 mod keys;
 mod logins;
+mod opened_data;
 mod late_reports;
 mod crashes;
 mod outside_stops;

@@ -48,6 +48,7 @@ fn rollback_request(dry_run: bool) -> Request {
         service: None,
         version: None,
         content: None,
+        runs_migrations: false,
         if_version: None,
         dry_run,
     }))

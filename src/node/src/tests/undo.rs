@@ -178,8 +178,10 @@ fn finish(tasks: Vec<VolumeTask>, harness: &mut Harness) {
     }
 }
 
+/// Runs `fizz rollback shop 1 --with-data --run-migrations`.
 fn roll_back_with_data(harness: &mut Harness) {
-    let Request::Rollback(request) = Harness::rollback_request(None, Some(1)) else { panic!() };
+    let Request::Rollback(mut request) = Harness::rollback_request(None, Some(1)) else { panic!() };
+    request.runs_migrations = true;
     harness.request(Request::RollbackWithData(request)).unwrap();
     harness.advance(1_000);
 }
@@ -218,6 +220,17 @@ fn the_abandoned_version_does_not_serve_while_the_restored_migration_runs() {
 }
 
 #[test]
+fn a_rollback_with_data_runs_no_migration_by_default() {
+    let mut harness = migrated(0);
+    try_roll_back_with_data(&mut harness, Some(1)).unwrap();
+    harness.advance(1_000);
+    finish(reverts(&harness), &mut harness);
+    harness.advance(60_000);
+    assert_eq!(harness.running(), ["shop-db-1", "shop-web-1", "shop-web-2"]);
+    assert_eq!(harness.images("web"), ["app:1", "app:1"]);
+}
+
+#[test]
 fn an_update_says_that_it_waits_for_a_snapshot() {
     let mut harness = Harness::new();
     up(&mut harness, version(1), |_| ());
@@ -246,7 +259,7 @@ fn a_revert_is_the_reason_of_stopped_and_of_removed_containers() {
 #[test]
 fn a_rollback_with_data_also_stops_what_an_unfinished_rollback_has_left() {
     let mut harness = migrated(0);
-    harness.roll_back(None, Some(1)).unwrap();
+    harness.roll_back_with_migrations(None, Some(1)).unwrap();
     harness.advance(1_000);
     assert_eq!(harness.images("web"), ["app:2", "app:2"]);
     roll_back_with_data(&mut harness);
@@ -262,7 +275,7 @@ fn a_service_that_the_abandoned_version_has_added_never_runs_on_the_earlier_data
         finish(harness.view().base.volume_tasks, &mut harness);
         harness.advance(60_000);
         if is_retiring {
-            harness.roll_back(None, Some(1)).unwrap();
+            harness.roll_back_with_migrations(None, Some(1)).unwrap();
             harness.advance(1_000);
         }
         assert_eq!(harness.images("mailer"), ["mailer"]);
@@ -274,7 +287,7 @@ fn a_service_that_the_abandoned_version_has_added_never_runs_on_the_earlier_data
 #[test]
 fn the_restored_migration_does_not_run_while_its_database_is_stopped() {
     let mut harness = migrated(1);
-    harness.roll_back(None, Some(1)).unwrap();
+    harness.roll_back_with_migrations(None, Some(1)).unwrap();
     harness.advance(1_000);
     assert!(harness.running().contains(&"shop-migrate-1".to_owned()));
     roll_back_with_data(&mut harness);

@@ -13,7 +13,7 @@ fn runs(shop: &Project, node: &str, version: &str) -> Value {
 }
 
 #[test]
-fn a_failed_migration_and_its_rollback_each_keep_their_own_output() {
+fn a_failed_migration_keeps_its_output_and_its_rollback_runs_none() {
     let shop = Project::in_lab(Lab::start(&["a", "b"]), "migrating");
     let commit = |release: u32| {
         shop.repository.commit_compose(&format!(
@@ -36,7 +36,10 @@ fn a_failed_migration_and_its_rollback_each_keep_their_own_output() {
     shop.lab.wait_for_problem("`fizz history migrating --logs 2`");
 
     let passed = json!([["migration", null, ["release 1 with [secret]"]]]);
-    shop.lab.nodes.wait_until("the rollback has migrated", || runs(&shop, "a", "3") == passed);
+    shop.lab
+        .nodes
+        .wait_until("the rollback has ended", || shop.history()[0]["result"] == "deployed");
+    assert_eq!(runs(&shop, "a", "3"), json!([]));
     let lines = ["release 2 with [secret]", "duplicate key"];
     for node in ["a", "b"] {
         assert_eq!(runs(&shop, node, "1"), passed);

@@ -112,7 +112,7 @@ async function prepareRollback(
 
 export function rollBack(project: string, { version, content, name, commit }: ProjectVersion): Action {
   const subject = `${project} to version ${name}`;
-  const options: [string, string][] = [["--skip-migrations", "Skip the migrations of that version"]];
+  const options: [string, string][] = [["--run-migrations", "Run the migrations of that version again"]];
   if (hasSnapshots(project)) options.unshift(["--with-data", "With the data of that version"]);
   return {
     verb: "Roll back",
@@ -122,9 +122,9 @@ export function rollBack(project: string, { version, content, name, commit }: Pr
     command: (value) => ["rollback", project, name, ...switchesIn(value)],
     prepare(value) {
       const on = switchesIn(value);
-      // A node of release 0.6 refuses the field `skip_migrations`, even if it is false.
-      const skip = on.includes("--skip-migrations") ? { skip_migrations: true } : {};
-      const target = { version, content, with_data: on.includes("--with-data"), ...skip };
+      // A node of release 0.7 refuses the field `run_migrations`, even if it is false.
+      const migrations = on.includes("--run-migrations") ? { run_migrations: true } : {};
+      const target = { version, content, with_data: on.includes("--with-data"), ...migrations };
       return prepareRollback(project, target, `Rolling back ${subject}.`, commit);
     },
   };

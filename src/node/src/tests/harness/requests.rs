@@ -106,12 +106,26 @@ impl Harness {
         self.request(Self::rollback_request(service, version))
     }
 
+    /// The same with `--run-migrations`.
+    pub(crate) fn roll_back_with_migrations(
+        &mut self,
+        service: Option<&str>,
+        version: Option<u64>,
+    ) -> Result<Response, Refusal> {
+        let Request::Rollback(mut request) = Self::rollback_request(service, version) else {
+            panic!()
+        };
+        request.runs_migrations = true;
+        self.request(Request::Rollback(request))
+    }
+
     pub(crate) fn rollback_request(service: Option<&str>, version: Option<u64>) -> Request {
         Request::Rollback(Box::new(RollbackRequest {
             project: shop(),
             service: service.map(|service| service.parse().unwrap()),
             version,
             content: None,
+            runs_migrations: false,
             if_version: None,
             dry_run: false,
         }))

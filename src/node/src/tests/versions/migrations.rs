@@ -80,7 +80,7 @@ fn a_container_that_waits_for_a_migration_does_not_start_when_its_version_is_sup
 fn a_queued_migration_never_runs_once_a_later_version_has_dropped_it() {
     let changes: [fn(&mut Shop); 3] = [
         |shop| shop.deploy(3),
-        |shop| drop(shop.harness.roll_back(None, Some(1)).unwrap()),
+        |shop| drop(shop.harness.roll_back_with_migrations(None, Some(1)).unwrap()),
         roll_back_without_migrations,
     ];
     for (kind, successor) in [
@@ -133,8 +133,10 @@ fn an_unfinished_migration_retires_even_if_other_orphans_stay() {
 
 #[test]
 fn a_migration_that_has_completed_before_also_waits_for_one_of_another_name() {
-    let returns: [fn(&mut Shop); 2] =
-        [|shop| shop.deploy(1), |shop| drop(shop.harness.roll_back(None, Some(1)).unwrap())];
+    let returns: [fn(&mut Shop); 2] = [
+        |shop| shop.deploy(1),
+        |shop| drop(shop.harness.roll_back_with_migrations(None, Some(1)).unwrap()),
+    ];
     for kind in [Kind::PreDeploy, Kind::Dependency] {
         for (index, go_back) in returns.iter().enumerate() {
             let mut shop = Shop::deployed(kind);
@@ -158,7 +160,7 @@ fn a_migration_that_has_completed_before_also_waits_for_one_of_another_name() {
 #[test]
 fn no_change_interrupts_a_migration_or_its_database() {
     let changes: [fn(&mut Shop); 7] = [
-        |shop| drop(shop.harness.roll_back(None, Some(1)).unwrap()),
+        |shop| drop(shop.harness.roll_back_with_migrations(None, Some(1)).unwrap()),
         |shop| shop.harness.control_rollout(RolloutVerb::Abort),
         |shop| shop.harness.apply_verb(&[], ServiceVerb::Restart { grace: None, no_deps: false }),
         |shop| shop.deploy_services(json!({"web": {"image": "web:3"}})),

@@ -97,7 +97,7 @@ fn a_failed_version_leaves_the_service_running_through_crashes_pushes_and_the_ro
         shop.end_migration(1);
         assert_eq!(routed_service(&shop), "web", "{keys}");
 
-        shop.harness.roll_back(None, Some(2)).unwrap();
+        shop.harness.roll_back_with_migrations(None, Some(2)).unwrap();
         shop.settle();
         shop.end_migration(1);
         assert_eq!((shop.running().as_str(), shop.stage()), ("db web:2 worker:2", None), "{keys}");
@@ -179,7 +179,7 @@ fn a_user_can_remove_a_retiring_service_at_once() {
 fn a_rollback_without_a_number_leaves_a_version_that_drops_a_service() {
     let mut shop = renamed(Kind::PreDeploy, "site", &json!({}));
     shop.end_migration(1);
-    shop.harness.roll_back(None, None).unwrap();
+    shop.harness.roll_back_with_migrations(None, None).unwrap();
     shop.settle();
     shop.end_migration(0);
     assert_eq!((shop.running().as_str(), shop.stage()), ("db web:2 worker:2", None));
@@ -302,7 +302,7 @@ fn a_version_is_not_deployed_while_an_earlier_migration_runs() {
 #[test]
 fn a_rollback_that_drops_a_running_migration_says_how_to_end_it() {
     let mut shop = renamed(Kind::PreStart, "site", &json!({}));
-    shop.harness.roll_back(None, Some(2)).unwrap();
+    shop.harness.roll_back_with_migrations(None, Some(2)).unwrap();
     shop.settle();
     assert!(shop.running().contains("migrate:3"));
     let stage = shop.harness.view().version_stage(&"shop".parse().unwrap()).unwrap();

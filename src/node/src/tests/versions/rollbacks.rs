@@ -1,7 +1,7 @@
 //! A rollback always brings the containers back.
 
-use super::{Harness, KINDS, Kind, Shop};
-use crate::{Request, VersionStage};
+use super::{KINDS, Kind, Shop};
+use crate::VersionStage;
 
 const RESTORED: &str = "db web:1 worker:1";
 
@@ -18,8 +18,7 @@ fn warning(shop: &Shop, version: u64) -> Option<String> {
 }
 
 pub(super) fn roll_back_without_migrations(shop: &mut Shop) {
-    let Request::Rollback(request) = Harness::rollback_request(None, Some(1)) else { panic!() };
-    shop.harness.request(Request::RollbackWithoutMigrations(request)).unwrap();
+    shop.harness.roll_back(None, Some(1)).unwrap();
     shop.settle();
 }
 
@@ -28,7 +27,7 @@ fn the_failure_of_the_restored_migration_is_a_notice() {
     for kind in KINDS {
         for status in [0, 1] {
             let mut shop = updated(kind);
-            shop.harness.roll_back(None, Some(1)).unwrap();
+            shop.harness.roll_back_with_migrations(None, Some(1)).unwrap();
             shop.settle();
             assert_eq!(shop.running(), "db migrate:1 web:2 worker:2", "{kind:?}");
             assert_eq!((shop.stage(), shop.serving()), (Some(VersionStage::Migrating), vec![2]));
@@ -52,7 +51,7 @@ fn the_migration_of_the_next_version_must_succeed_again() {
     for kind in KINDS {
         let mut shop = updated(kind);
         shop.harness.exit_immediately(shop.migration(), 1);
-        shop.harness.roll_back(None, Some(1)).unwrap();
+        shop.harness.roll_back_with_migrations(None, Some(1)).unwrap();
         shop.settle();
         shop.deploy(3);
         assert_eq!(shop.running(), RESTORED, "{kind:?}");
@@ -64,7 +63,7 @@ fn the_migration_of_the_next_version_must_succeed_again() {
 fn a_restored_migration_that_cannot_start_or_keeps_failing_holds_nothing_up() {
     let mut shop = updated(Kind::PreDeploy);
     shop.harness.refuse_image("migrate:1");
-    shop.harness.roll_back(None, Some(1)).unwrap();
+    shop.harness.roll_back_with_migrations(None, Some(1)).unwrap();
     shop.settle();
     assert_eq!(shop.running(), RESTORED);
 
@@ -76,14 +75,14 @@ fn a_restored_migration_that_cannot_start_or_keeps_failing_holds_nothing_up() {
         shop.end_migration(0);
     }
     shop.harness.exit_immediately("migrate", 1);
-    shop.harness.roll_back(None, Some(2)).unwrap();
+    shop.harness.roll_back_with_migrations(None, Some(2)).unwrap();
     shop.settle();
     assert_eq!(shop.running(), "db web:2 worker:2");
     assert!(warning(&shop, 4).is_some());
 }
 
 #[test]
-fn a_rollback_can_skip_the_migrations_and_then_waits_for_none() {
+fn a_rollback_runs_no_migration_and_waits_for_none() {
     for kind in KINDS {
         let mut shop = updated(kind);
         roll_back_without_migrations(&mut shop);
@@ -99,12 +98,26 @@ fn a_rollback_can_skip_the_migrations_and_then_waits_for_none() {
 }
 
 #[test]
+fn a_migration_that_both_versions_have_does_not_run_again_either() {
+    let mut shop = Shop::deployed(Kind::Dependency);
+    let mut services = shop.services(1);
+    services["worker"]["image"] = "worker:2".into();
+    shop.harness.exit_immediately("migrate", 0);
+    shop.deploy_services(services);
+    shop.harness.clear_log();
+
+    roll_back_without_migrations(&mut shop);
+    assert_eq!((shop.running().as_str(), shop.stage()), (RESTORED, None));
+    assert!(!shop.harness.log().contains(&"start shop-migrate-1".to_owned()));
+}
+
+#[test]
 fn the_rollback_of_one_service_does_not_release_the_others_from_a_failed_migration() {
     for kind in [Kind::PreDeploy, Kind::Dependency] {
         let mut shop = updated(kind);
         shop.deploy(3);
         shop.end_migration(1);
-        shop.harness.roll_back(Some("web"), Some(1)).unwrap();
+        shop.harness.roll_back_with_migrations(Some("web"), Some(1)).unwrap();
         shop.settle();
         assert_eq!(shop.running(), "db web:1 worker:2", "{kind:?}");
     }
@@ -123,7 +136,7 @@ fn a_rollback_without_a_number_skips_the_versions_that_never_got_past_their_migr
         shop.deploy(5);
         shop.end_migration(0);
         assert_eq!(shop.running(), "db web:5 worker:5", "{kind:?}");
-        shop.harness.roll_back(None, None).unwrap();
+        shop.harness.roll_back_with_migrations(None, None).unwrap();
         shop.settle();
         shop.end_migration(1);
         assert_eq!(shop.running(), RESTORED, "{kind:?}");
