@@ -31,6 +31,8 @@ pub struct LoadedProject {
     pub model: Node,
     /// The project's name.
     pub name: String,
+    /// Whether that is only the name of its folder, as neither an option, a variable nor a file gives one.
+    pub is_unnamed: bool,
     /// The project's directory.
     pub folder: PathBuf,
     /// The Compose files, without those that they include.
@@ -107,6 +109,7 @@ fn load_with(request: &LoadRequest, reader: &mut Reader<'_>) -> Option<LoadedPro
     let mut project = project::find(request, reader)?;
     let files = read_files(&project, reader)?;
     let documents = files.iter().flat_map(|file| &file.documents);
+    let is_unnamed = project::is_unnamed(request, &project, documents.clone());
     let name = project::name(request, &project, documents, &mut reader.problems);
     // A missing name is an error, but the rest is checked nevertheless.
     let name = name.unwrap_or_else(|| "project".into());
@@ -120,6 +123,7 @@ fn load_with(request: &LoadRequest, reader: &mut Reader<'_>) -> Option<LoadedPro
         inactive_services: Vec::new(),
         model,
         name,
+        is_unnamed,
         folder: project.folder,
         files: project.files,
         environment: project.environment,

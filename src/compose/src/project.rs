@@ -213,9 +213,7 @@ pub(super) fn name<'a>(
     documents: impl Iterator<Item = &'a Node>,
     problems: &mut Problems,
 ) -> Option<String> {
-    let flag = request.project_name.as_ref().filter(|text| !text.is_empty());
-    let variable = project.environment.get("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
-    if let Some(name) = flag.or(variable) {
+    if let Some(name) = given_name(request, project) {
         if normalise_name(name) != *name {
             let message = format!(
                 "invalid project name {name:?}: must consist only of lowercase alphanumeric \
@@ -226,8 +224,7 @@ pub(super) fn name<'a>(
         }
         return Some(name.clone());
     }
-    let is_named = |node: &&Node| node.as_text().is_some_and(|text| !text.is_empty());
-    let named = documents.filter_map(|node| node.get("name")).filter(is_named).last();
+    let named = written_name(documents);
     let written = match named {
         Some(node) => name_from_file(node, request, &project.environment, problems)?,
         None => project.folder.file_name().unwrap_or_default().to_string_lossy().into_owned(),
@@ -239,6 +236,28 @@ pub(super) fn name<'a>(
         return None;
     }
     Some(name)
+}
+
+/// Whether nobody has named a project, so that it gets the name of its folder.
+pub(super) fn is_unnamed<'a>(
+    request: &LoadRequest,
+    project: &Project,
+    documents: impl Iterator<Item = &'a Node>,
+) -> bool {
+    given_name(request, project).is_none() && written_name(documents).is_none()
+}
+
+/// The name from `-p` or `COMPOSE_PROJECT_NAME`.
+fn given_name<'a>(request: &'a LoadRequest, project: &'a Project) -> Option<&'a String> {
+    let flag = request.project_name.as_ref().filter(|text| !text.is_empty());
+    let variable = project.environment.get("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
+    flag.or(variable)
+}
+
+/// The last `name` of the files.
+fn written_name<'a>(documents: impl Iterator<Item = &'a Node>) -> Option<&'a Node> {
+    let is_named = |node: &&Node| node.as_text().is_some_and(|text| !text.is_empty());
+    documents.filter_map(|node| node.get("name")).filter(is_named).last()
 }
 
 fn why_name_is_empty(written: &str) -> String {

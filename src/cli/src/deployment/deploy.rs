@@ -21,7 +21,7 @@ use crate::{
     },
     invocation::Invocation,
     output::progress_display::ProgressDisplay,
-    projects::{history, replica_counts::parse_scale},
+    projects::{history, other_folder::refuse_other_folder, replica_counts::parse_scale},
 };
 
 /// Options of `up` and `create`.
@@ -144,6 +144,9 @@ async fn confirmed_plan<'a>(
     options: &DeployOptions,
     flags: &DeployFlags,
 ) -> Result<Option<PlannedDeployment<'a>>, CliError> {
+    if project.is_unnamed {
+        refuse_other_folder(invocation, &project.name, &project.folder).await?;
+    }
     let planned = fizz_client::plan(&invocation.client, project, options).await?;
     let plan = &planned.plan;
     note_other_folder(invocation, &planned.request, plan).await?;

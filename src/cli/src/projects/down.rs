@@ -15,6 +15,7 @@ use fizz_wire::{DataEffect, RemovedImages};
 
 use super::{
     deployments,
+    other_folder::refuse_other_folder,
     selection::{OnInvalidFile, read_selection},
 };
 use crate::{
@@ -124,6 +125,9 @@ pub(crate) async fn remove(
 ) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
     let project = &selection.project;
+    if let Some(folder) = selection.outline.as_ref().and_then(|it| it.naming_folder.as_ref()) {
+        refuse_other_folder(invocation, project, folder).await?;
+    }
     let planned = plan_down(client, project, &args.options(selection)).await?;
     show_kept(output, &planned);
     data_plan::show_and_confirm(invocation, planned.data(), args.says_yes_to(&planned))?;

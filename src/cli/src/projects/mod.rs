@@ -9,6 +9,7 @@ pub(crate) mod explain;
 pub(crate) mod force;
 pub(crate) mod history;
 pub(crate) mod edited_files;
+pub(crate) mod other_folder;
 pub(crate) mod pause;
 pub(crate) mod recipe;
 pub(crate) mod replica_counts;

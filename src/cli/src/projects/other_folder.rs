@@ -13,6 +13,11 @@ pub(crate) async fn refuse_other_folder(
     project: &str,
     folder: &Path,
 ) -> Result<(), CliError> {
+    // A project from a repository's URL has a temporary folder here, and keeps its own on the nodes.
+    if invocation.remote.is_some() {
+        return Ok(());
+    }
+
     let Some(deployment) = invocation.client.deployment(project).await? else { return Ok(()) };
     let deployed = &deployment.working_dir;
     if deployed.is_empty() || is_same_folder(Path::new(deployed), folder) {

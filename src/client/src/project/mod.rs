@@ -74,6 +74,8 @@ pub struct ProjectOptions {
 pub struct Project {
     /// The project's name.
     pub name: String,
+    /// Whether that is only the name of its folder, as neither an option, a variable nor a file gives one.
+    pub is_unnamed: bool,
     /// The project's folder.
     pub folder: PathBuf,
     /// The project's Compose files.
@@ -157,6 +159,7 @@ impl Project {
         let LoadedProject {
             mut model,
             name,
+            is_unnamed,
             folder,
             files,
             content_variables,
@@ -206,6 +209,7 @@ impl Project {
         };
         Ok(Self {
             name,
+            is_unnamed,
             folder,
             files,
             model,

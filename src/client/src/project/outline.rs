@@ -1,6 +1,9 @@
 //! The services and volumes of a project's Compose files, for commands that act on a project without deploying it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use fizz_compose::{json, placeholders};
 use fizz_model::spec::replica_of_volume;
@@ -16,6 +19,8 @@ use crate::error::Error;
 pub struct Outline {
     /// The project's name.
     pub name: String,
+    /// The project's folder, if the project has no other name than that folder's.
+    pub naming_folder: Option<PathBuf>,
     /// The active services, each with the names of the volumes that it mounts and that are not external.
     pub services: BTreeMap<String, BTreeSet<String>>,
     /// The services whose profiles are inactive.
@@ -42,6 +47,7 @@ impl Outline {
                 .map(str::to_owned)
                 .collect(),
             name: loaded.name,
+            naming_folder: loaded.is_unnamed.then_some(loaded.folder),
             services: services.collect(),
             inactive: loaded.inactive_services,
         })

@@ -19,6 +19,7 @@ use crate::{
     error::CliError,
     images::image_progress::{self, Quiet},
     invocation::Invocation,
+    projects::other_folder::refuse_other_folder,
 };
 
 /// Prepares the images of these services, and deploys them: dependencies with all replicas, and the service itself
@@ -29,6 +30,9 @@ pub(super) async fn deploy_missing(
     services: &[String],
     args: &RunArgs,
 ) -> Result<(), CliError> {
+    if project.is_unnamed {
+        refuse_other_folder(invocation, &project.name, &project.folder).await?;
+    }
     let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
     let needed: Vec<_> =
         services.iter().map(|name| project.service(name)).collect::<Result<_, _>>()?;
