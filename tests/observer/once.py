@@ -13,12 +13,10 @@ from writes import Writes
 
 # These commands start a project's one-shot services. Every step that pushes a commit runs `fizz git`, too.
 REQUESTS = {"up", "start", "restart", "--run-migrations", "init", "git", "env"}
-# The site's migration uses this secret, so its rotation runs the migration again, as the plan announces.
-ROTATION = {"rotate", "postgres_password"}
 
 
 def asks_for_migration(words: Collection[str]) -> bool:
-    return not REQUESTS.isdisjoint(words) or ROTATION.issubset(words)
+    return not REQUESTS.isdisjoint(words)
 
 
 @dataclass(frozen=True)

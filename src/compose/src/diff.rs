@@ -7,7 +7,8 @@
 //! - scheduling, scaling, start order, restarts and updates: `scale`, `restart`, `depends_on`, and all of `deploy`
 //!   except `resources`;
 //! - settings that Fizz itself applies while the container runs: `healthcheck`, `pre_stop`, `x-fizz` except
-//!   `placeholders`, also that of a mount;
+//!   `placeholders`, also that of a mount; a deployment forces new containers for a changed health check, so that a rollout
+//!   tries it;
 //! - settings for the machine that `fizz up` runs on: `build`, `develop`, `attach`, `profiles`, `pull_policy`; a rebuilt
 //!   or newly pulled image is detected by its digest, not here;
 //! - keys that the loader has resolved into other keys: `extends`, `env_file`, `label_file`;

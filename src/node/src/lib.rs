@@ -16,6 +16,7 @@ mod deployments;
 mod dispatch;
 pub mod dns;
 mod effect;
+mod ended;
 mod event;
 mod engine_warnings;
 mod failed_hooks;
@@ -82,6 +83,7 @@ pub use deployments::{
 pub use effect::{
     Activity, ApiEvent, BaseLaunch, Effect, EventSubject, Fetch, Launch, SetSecretsKey,
 };
+pub use ended::Outcome;
 pub use event::{Event, Failure, HealthCheckResult, IngressHealth, Observation, Underlay};
 pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, view::LinkState};
 pub use fizz_cluster::state::OrderError;

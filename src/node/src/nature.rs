@@ -5,7 +5,7 @@
 
 use fizz_model::{
     ServiceKey, TemplateHash,
-    spec::{DeployMode, HealthTest, MountKind, ServiceSpec},
+    spec::{DeployMode, HealthTest, MountKind, RestartCondition, ServiceSpec},
 };
 
 use crate::{
@@ -18,6 +18,8 @@ use crate::{
 pub(crate) struct Nature {
     /// Whether it writes to a volume or a path that is not scratch data. That includes the volumes that its image declares.
     pub(crate) writes_data: bool,
+    /// Whether its containers may be meant to end, so that status 0 means that their work is done.
+    pub(crate) ends: bool,
     /// Whether it is built to be one of several: it has a port, a route or several replicas, and is no job.
     is_interchangeable: bool,
     /// Whether its file says after how many failed health checks a container is replaced.
@@ -44,6 +46,7 @@ impl Nature {
         let has_peers = record.replicas > 1 || spec.deploy.mode == DeployMode::Global;
         Some(Self {
             writes_data,
+            ends: ends(spec, store.projects.is_awaited_to_complete(key)),
             is_interchangeable: !is_job && (has_peers || declares_port(spec)),
             has_failure_limit: spec.x_fizz.failed_after.is_some(),
         })
@@ -67,8 +70,20 @@ impl Nature {
         } else {
             "A container that is unhealthy keeps running. To have it replaced, set `x-fizz.health.failed_after`."
         };
-        vec![data.to_owned(), health.to_owned()]
+        let end = if self.ends {
+            "It may end. A container that has ended, and is not restarted by `restart`, runs again only on a command or a change."
+        } else {
+            "It is meant to keep running. If it is meant to end, set `x-fizz.job`."
+        };
+        vec![data.to_owned(), health.to_owned(), end.to_owned()]
     }
+}
+
+/// [`Nature::ends`], for callers that need nothing else. `is_awaited`: whether another service waits for it to complete.
+pub(crate) fn ends(spec: &ServiceSpec, is_awaited: bool) -> bool {
+    let is_server =
+        spec.deploy.restart.condition == RestartCondition::Always || declares_port(spec);
+    spec.deploy.mode.is_job() || is_awaited || !is_server
 }
 
 /// Whether its file gives it anonymous volumes, or those of another container, to write to.

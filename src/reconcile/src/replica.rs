@@ -247,7 +247,8 @@ fn old_container_step(
     service: &ServiceRecord,
     ctx: ReplicaContext<'_>,
 ) -> Option<Step> {
-    let is_waiting = ctx.blocked.is_some() && !current.is_healthy();
+    let is_waiting =
+        ctx.blocked.is_some() && !current.is_healthy() && !current.is_done(ctx.restart);
     // A singleton, which must never run twice, starts on one node only.
     let may_start = all_stopped && (current.record.node == ctx.me || ctx.singleton_gate.is_none());
     // A request to start is meant for the new container. It does not start an old one that a user has stopped.

@@ -28,11 +28,11 @@ fn health_check(test: &str) -> String {
 }
 
 #[test]
-fn a_changed_health_check_applies_on_every_node() {
+fn with_no_recreate_a_changed_health_check_applies_on_every_node() {
     let nodes = Nodes::cluster(3, "docker");
     nodes.load_busybox(&["a", "b", "c"].map(str::to_owned));
     let file = TempFile::new("checks.yaml");
-    let deploy = |node| nodes.run(node, &["-f", &file.0, "up", "--wait"]);
+    let deploy = |node| nodes.run(node, &["-f", &file.0, "up", "--no-recreate", "--wait"]);
     let states = |node| {
         let containers = nodes.run_json(node, &["-p", "checks", "ps", "-a"]);
         let containers = containers.as_array().unwrap().iter();
@@ -47,7 +47,7 @@ fn a_changed_health_check_applies_on_every_node() {
     deploy("a");
     assert_eq!(states("a"), ["healthy"; 3], "`up --wait` returned before the check succeeded");
     write_compose_file(&file, &health_check("false"));
-    let args = ["-f", &file.0, "up", "--wait", "--wait-timeout", "15"];
+    let args = ["-f", &file.0, "up", "--no-recreate", "--wait", "--wait-timeout", "15"];
     let output = nodes.fizz("b", &args).output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success() && stderr.contains("Waiting for checks-web-1"), "{stderr}");

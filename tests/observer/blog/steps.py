@@ -111,7 +111,10 @@ def earlier_versions(blog: Blog) -> list[int]:
 
 @step(2, on="blog", until=("watching", "queued", "replacing"))
 def rotate_secret(blog: Blog, until: str) -> None:
-    """The migration has the secret, too. So it runs again, and must know the database's revision."""
+    """The migration has the secret, too. Unless it has completed, it runs with the new value.
+
+    It must then know the database's revision.
+    """
     if not blog.runs_newest_files():
         blog.up(blog.next_release("slow"))
         blog.go_on_until("migrating")

@@ -100,6 +100,7 @@ fn restart(service: &Cursor<'_>, policy: &Cursor<'_>) -> RestartSpec {
         delay: duration("delay"),
         attempts_max: policy.key("max_attempts").integer(0, u32::MAX.into()).filter(|n| *n != 0),
         window: duration("window"),
+        unless_stopped: false,
     }
 }
 
@@ -115,7 +116,13 @@ fn short_restart_policy(cursor: &Cursor<'_>) -> RestartSpec {
         };
         let (_, condition) = CONDITIONS.iter().find(|(known, _)| *known == name)?;
         let attempts_max = attempts.filter(|attempt| *attempt != 0);
-        Some(RestartSpec { condition: *condition, attempts_max, ..RestartSpec::default() })
+        let unless_stopped = name == "unless-stopped";
+        Some(RestartSpec {
+            condition: *condition,
+            attempts_max,
+            unless_stopped,
+            ..RestartSpec::default()
+        })
     });
     spec.unwrap_or_default()
 }

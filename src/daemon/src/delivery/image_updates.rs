@@ -1,6 +1,6 @@
 //! Asks registries for newer images, and deploys them for the services with `x-fizz.auto_update`.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use fizz_client::error::problem_text;
 use fizz_cluster::state::{Change, FailedRolloutRecord, ImageCheckRecord, KnownImage};
@@ -226,7 +226,7 @@ async fn deploy(
     }
 }
 
-/// The request that changes nothing but the image.
+/// The request that changes nothing but the image, and runs the jobs that come before each version.
 fn request(view: &NodeView, followed: &FollowedImage<'_>, newer: &KnownImage) -> Option<Deploy> {
     let deployment = view.state.deployments().get(followed.project)?;
     let (model, pinned) = followed.updated_model(newer)?;
@@ -243,12 +243,14 @@ fn request(view: &NodeView, followed: &FollowedImage<'_>, newer: &KnownImage) ->
         (u64::from(record.replicas) != declared.and_then(serde_json::Value::as_u64).unwrap_or(1))
             .then(|| (spec.name.to_string(), record.replicas))
     });
+    let jobs = followed.services.iter().flat_map(|it| it.pre_rollout_jobs());
+    let applied: BTreeSet<String> = services().chain(jobs.map(ToString::to_string)).collect();
     Some(Deploy {
         scale: scaled.collect(),
         model,
         working_dir: deployment.working_dir.clone(),
         files: deployment.files.clone(),
-        services: services().collect(),
+        services: applied.into_iter().collect(),
         no_deps: true,
         images: services().map(|name| (name, pinned.clone())).collect(),
         if_version: Some(deployment.version),

@@ -91,6 +91,8 @@ pub struct RestartSpec {
     pub attempts_max: Option<u32>,
     /// How long a container must run until its restarts no longer count.
     pub window: Option<Millis>,
+    /// Whether a container that another tool has stopped stays stopped after a reboot: `unless-stopped`.
+    pub unless_stopped: bool,
 }
 
 /// When an ended container is restarted.
@@ -163,7 +165,13 @@ impl Default for UpdateSpec {
 
 impl Default for RestartSpec {
     fn default() -> Self {
-        Self { condition: RestartCondition::Unset, delay: None, attempts_max: None, window: None }
+        Self {
+            condition: RestartCondition::Unset,
+            delay: None,
+            attempts_max: None,
+            window: None,
+            unless_stopped: false,
+        }
     }
 }
 

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{Change, ContainerRecord, ServiceRecord, Template};
-use fizz_model::{ContainerId, ContainerState, ServiceKey, Slot};
+use fizz_model::{ContainerId, ServiceKey, Slot};
 use fizz_reconcile::{StartReason, Step, TemplateVersion};
 
 use super::{
     ContainerAgent, local_container::Operation, operations::service_continues,
-    volume_gate::save_completion_before_data_moves,
+    volume_gate::save_outcome_before_data_moves,
 };
 use crate::{
     Activity, Effect, Now,
@@ -17,6 +17,7 @@ use crate::{
         anonymous::leave_anonymous_volumes_behind, records::record_mounted_data,
         volumes::standby_status::record_start,
     },
+    placement::ended::inherit_result,
     projects::definition,
     store::Store,
 };
@@ -35,7 +36,7 @@ impl ContainerAgent {
                 self.stop_container(store, container);
             }
             Step::Remove { container, volumes } => {
-                save_completion_before_data_moves(store, container, now);
+                save_outcome_before_data_moves(store, container, now);
                 self.remove_container(store, container, volumes);
             }
             Step::Wait(container, reason) => self.report_wait(store, container, reason),
@@ -70,8 +71,10 @@ impl ContainerAgent {
             .unwrap_or(0);
         record.slot = slot;
         record.name = name;
+        inherit_result(store, &mut record, template, now);
+        let state = record.state;
         store.write(Change::Container(record.id, Some(Arc::new(record))), now);
-        store.notify_container_state(id, ContainerState::Pending, None);
+        store.notify_container_state(id, state, None);
         if store.projects.is_singleton(key) {
             self.check_quorum(store, now);
         }

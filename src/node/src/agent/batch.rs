@@ -215,13 +215,17 @@ impl ContainerAgent {
     }
 }
 
-/// Whether the plan considers a container. One on a lost node counts only if it has finished its replica's work.
+/// Whether the plan considers a container. One on a lost node counts only if its replica has ended with it.
 fn is_relevant(store: &Store, assignments: &[Assignment], container: &ContainerRecord) -> bool {
     let assignment = Assignment { slot: container.slot, node: container.node };
+    let has_ended = || {
+        let service = store.state.services().get(&container.service);
+        store.projects.is_job_finished(container, &store.state)
+            || service.is_some_and(|service| container.is_at_rest(service))
+    };
     container.node == store.me
         || store.cluster.is_alive(container.node)
-        || ((store.projects.is_job_finished(container, &store.state) || container.has_completed())
-            && assignments.binary_search(&assignment).is_ok())
+        || (assignments.binary_search(&assignment).is_ok() && has_ended())
 }
 
 /// The holds that explain why `reconcile` has planned no container for some replicas of jobs.

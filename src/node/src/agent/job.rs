@@ -1,11 +1,15 @@
-//! The completed runs of jobs, and the timeout (`x-fizz.job.timeout`) of runs.
+//! The results of runs whose records are deleted, and the timeout (`x-fizz.job.timeout`) of runs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+use fizz_cluster::state::{ContainerRecord, DesiredState};
 use fizz_model::{ContainerId, Millis, ProjectName, ScheduledTime, ServiceKey, ServiceName, Slot};
 
 use super::{ContainerAgent, local_container::LocalContainer};
-use crate::{Now, placement::completed::completed_migrations, store::Store};
+use crate::{Now, ended::Outcome, store::Store};
 
 impl ContainerAgent {
     /// Sets the deadline of a job's run from the job's timeout. `run_time` is the time since the run started.
@@ -61,33 +65,30 @@ fn must_stop(local_container: &LocalContainer, now: Now) -> bool {
         && !local_container.is_busy(now.monotonic)
 }
 
-/// Saves the slots of completed containers in their services' records, before the containers' own records are deleted.
-/// For a service with a cron schedule, the slot is the time of the run.
-pub(super) fn save_completed_job_slots(store: &mut Store, containers: &[ContainerId], now: Now) {
-    let mut completed: BTreeMap<ServiceKey, BTreeSet<Slot>> = BTreeMap::new();
-    let mut migrations: BTreeMap<&ServiceKey, BTreeSet<ContainerId>> = BTreeMap::new();
-    let records = containers.iter().filter_map(|container| store.state.container(*container));
-    for container in records {
-        let key = &container.service;
-        let is_completed_migration = container.has_completed()
-            && migrations
-                .entry(key)
-                .or_insert_with(|| completed_migrations(store, key))
-                .contains(&container.id);
-        if is_completed_migration || store.projects.is_job_finished(container, &store.state) {
-            completed.entry(key.clone()).or_default().insert(container.slot);
+/// Saves what containers have done in their services' records, before the containers' own records are deleted.
+pub(super) fn save_outcomes(store: &mut Store, containers: &[ContainerId], now: Now) {
+    let mut by_service: BTreeMap<ServiceKey, Vec<Arc<ContainerRecord>>> = BTreeMap::new();
+    for container in containers.iter().filter_map(|id| store.state.container(*id)) {
+        if container.state.has_ended() && container.one_off.is_none() {
+            by_service.entry(container.service.clone()).or_default().push(Arc::clone(container));
         }
     }
-    for (key, slots) in completed {
-        let is_global =
-            store.projects.spec_of(&key).is_none_or(|service| service.deploy.mode.is_global());
-        let last_run = slots.iter().filter_map(|slot| ScheduledTime::from_slot(*slot)).max();
-        store.update_service_status(&key, now, |record| match record.cron_start_time {
-            Some(after) => {
-                record.cron_start_time = Some(last_run.map_or(after, |time| time.max(after)))
+
+    for (key, deleted) in by_service {
+        // The slot of a scheduled run is its time.
+        let finished = deleted.iter().filter(|it| store.projects.is_job_finished(it, &store.state));
+        let last_run = finished.filter_map(|it| ScheduledTime::from_slot(it.slot)).max();
+
+        let outcome = Outcome::of(store, &key, now);
+        let (completed, others): (Vec<Slot>, Vec<Slot>) =
+            deleted.iter().map(|it| it.slot).partition(|slot| outcome.completed.contains(slot));
+        store.update_service_status(&key, now, |record| {
+            record.cron_start_time =
+                record.cron_start_time.map(|after| last_run.map_or(after, |time| time.max(after)));
+            record.completed_job_slots.extend(completed);
+            if outcome.has_failed && !others.is_empty() {
+                record.desired_state = DesiredState::Stop;
             }
-            None if is_global => {}
-            None => record.completed_job_slots.extend(slots),
         });
     }
 }

@@ -1,12 +1,13 @@
 //! Containers that another tool has stopped, as backup tools do with `docker stop` before they copy a volume.
 //!
 //! Such a stop is no failure. The container stays stopped until somebody starts it, or tries to, or the machine reboots.
+//! With `restart: unless-stopped`, it outlasts a reboot.
 
 use fizz_cluster::state::{ContainerReason, Outage};
-use fizz_model::{ContainerEvent, ContainerId, WallTime, spec::RestartCondition};
+use fizz_model::{ContainerEvent, ContainerId, WallTime};
 
 use super::{ContainerAgent, local_container::RuntimeRequest};
-use crate::{Now, store::Store};
+use crate::{Now, ended::resumes_after_reboot, store::Store};
 
 impl ContainerAgent {
     /// Notes a request, which takes effect with the next observation of the container.
@@ -49,15 +50,12 @@ pub(super) fn record_outside_stop(store: &mut Store, id: ContainerId, status: i6
     store.transition(id, ContainerEvent::Stopped, Some(ContainerReason::StoppedOutside), now);
 }
 
-/// Starts the containers again that another tool had stopped before the machine rebooted. That tool has ended, or was part
-/// of the shutdown.
+/// Starts the containers again that another tool had stopped before the machine rebooted.
 pub(super) fn end_outside_stops(store: &mut Store, now: Now) {
     let own = store.state.containers_on(store.me).filter(|it| it.one_off.is_none());
-    let stopped = own.filter(|it| it.was_stopped_outside()).filter(|it| {
+    let stopped = own.filter(|it| {
         let spec = store.projects.spec_of_template(&it.service, it.template_hash);
-        spec.is_some_and(|spec| {
-            spec.deploy.restart.condition != RestartCondition::Never && !spec.deploy.mode.is_job()
-        })
+        spec.is_some_and(|spec| resumes_after_reboot(it, spec))
     });
     for id in stopped.map(|container| container.id).collect::<Vec<_>>() {
         start_again(store, id, now);

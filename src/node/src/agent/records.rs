@@ -3,7 +3,7 @@
 use fizz_cluster::state::Change;
 use fizz_model::{ContainerId, ProjectName};
 
-use super::{ContainerAgent, addresses::release_addresses_of, job::save_completed_job_slots};
+use super::{ContainerAgent, addresses::release_addresses_of, job::save_outcomes};
 use crate::{Now, former_addresses, placement::services::is_coordinator, store::Store};
 
 impl ContainerAgent {
@@ -68,7 +68,7 @@ impl ContainerAgent {
         containers: &[ContainerId],
         now: Now,
     ) {
-        save_completed_job_slots(store, containers, now);
+        save_outcomes(store, containers, now);
         for container in containers {
             former_addresses::keep(store, *container, now);
         }

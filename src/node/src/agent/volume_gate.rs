@@ -11,8 +11,7 @@ use fizz_reconcile::Plan;
 use super::{
     ContainerAgent,
     hold::{Forbidden, Hold, Scope},
-    job::save_completed_job_slots,
-    missing_containers::is_meant_to_complete,
+    job::save_outcomes,
 };
 use crate::{
     Now,
@@ -95,15 +94,11 @@ pub(super) fn has_moved_here(store: &Store, key: &ServiceKey) -> bool {
     DataView::new(store, parsed).owned_data(&group).has_moved_here()
 }
 
-/// Records that a job or a migration has completed, if its container is removed because its data has moved away.
+/// Records that a replica has ended, if its container is removed because its data has moved away.
 /// Otherwise it would run again on the new owner.
-pub(super) fn save_completion_before_data_moves(
-    store: &mut Store,
-    container: ContainerId,
-    now: Now,
-) {
+pub(super) fn save_outcome_before_data_moves(store: &mut Store, container: ContainerId, now: Now) {
     let Some(record) = store.state.container(container) else { return };
-    if store.state.volumes().next().is_none() || !is_meant_to_complete(store, record) {
+    if store.state.volumes().next().is_none() || !record.state.has_ended() {
         return;
     }
     let Some(parsed) = store.projects.get(&record.service.project) else { return };
@@ -112,6 +107,6 @@ pub(super) fn save_completion_before_data_moves(
     if DataView::new(store, parsed).owned_data(&group).has_any_moved_away()
         && service.is_some_and(|service| record.matches_template(&service.template))
     {
-        save_completed_job_slots(store, &[container], now);
+        save_outcomes(store, &[container], now);
     }
 }

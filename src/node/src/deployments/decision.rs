@@ -25,6 +25,7 @@ use crate::{
         revert::abandon_stuck_reverts,
         snapshots::{release_from_snapshots, request_snapshots},
     },
+    ended::has_ended,
     projects::{
         definition,
         parsed_project::ParsedProject,
@@ -57,6 +58,8 @@ pub(crate) struct NewDeployment<'a> {
     pub(super) rollback_to: Option<u64>,
     /// Whether it is a rollback with data. Nothing of the version that it leaves may run on that data.
     pub(crate) restores_data: bool,
+    /// Whether it only rotates a secret.
+    pub(crate) only_secrets: bool,
     /// Whether the project uses the mesh, which spans the nodes.
     pub(crate) uses_mesh: bool,
     /// The time that replaced containers may take to stop.
@@ -184,7 +187,7 @@ pub(crate) fn apply(
     }
     store.write_batch(changes, now);
     // This includes dependents that are replaced themselves, as they must stop before their dependencies.
-    let dependents = match deployment.parsed {
+    let mut dependents = match deployment.parsed {
         Some(parsed) => {
             let dependents =
                 store.projects.restarting_dependents_after(name, &parsed.spec, &replaced);
@@ -196,6 +199,11 @@ pub(crate) fn apply(
             store.projects.restarting_dependents(name, &replaced)
         }
     };
+    if deployment.only_secrets || deployment.rollback_to.is_some() {
+        dependents.retain(|service| {
+            !has_ended(store, &ServiceKey { project: name.clone(), service: service.clone() }, now)
+        });
+    }
     let pace = pace_of_dependents(deployment.spec, &replaced, awaits_migrations);
     restart_services(store, (name, dependents), deployment.grace, pace, now);
     if is_new_version {

@@ -12,7 +12,7 @@ use std::{
 use fizz_cluster::state::{DesiredState, ServiceRecord, Stage, Template};
 use fizz_compose::project::normalise_name;
 use fizz_model::{
-    ImageId, ServiceKey, ServiceName, TemplateHash,
+    ImageId, ServiceKey, ServiceName,
     spec::{ExtendedProject, ProjectSpec, ServiceSpec},
 };
 use serde_json::Value;
@@ -22,6 +22,7 @@ use super::{
     compose_adoption::place_adopted_replicas,
     cron::cron_start_time,
     decision::{NewDeployment, ServiceDecision, apply, changed_services, next_rollout, orphans},
+    ended::keep_ended_in_rotation,
     federation::{federation_errors, import_changes},
     http_routes::route_errors,
     identity::{extension_errors, identity_errors},
@@ -35,10 +36,11 @@ use super::{
     planned_members::{choose_nodes_for_members, group_warnings, scaling_warnings},
     planned_services::{planned_service, planned_services},
     ports::conflicts,
+    pre_deploy::new_image_nonce,
     proxy_variables::with_deployed_proxies,
     replace_reasons::explain_replacements,
     replica_requests::start_stopped_replicas,
-    template_hash::template_hash,
+    template_hash::{Model, base_hash, images_of_dependents, pinned_image},
 };
 use crate::{
     DataChange, DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, PlannedService,
@@ -78,15 +80,6 @@ use crate::{
 /// The most Compose files of other folders that a deployment keeps.
 const EARLIER_FILES_MAX: usize = 8;
 
-/// The model to deploy.
-struct Model<'a> {
-    project: &'a ExtendedProject,
-    /// The definition of each service in the model.
-    definitions: &'a BTreeMap<ServiceName, Definition>,
-    /// For each pre-rollout job, the services that wait for it.
-    dependents_by_job: BTreeMap<&'a ServiceName, Vec<&'a ServiceSpec>>,
-}
-
 /// Plans a deployment, and applies it unless the request is a dry run.
 pub(crate) fn deploy(
     store: &mut Store,
@@ -114,6 +107,10 @@ pub(crate) fn deploy(
     let mut decisions = decide_all(store, &model, &selected, request, uses_mesh, now)?;
     if let corrected @ Some(_) = with_deployed_proxies(store, &parsed_compose, &decisions)? {
         return deploy(store, &DeployRequest { parsed_compose: corrected, ..request.clone() }, now);
+    }
+    let mut rotation_warnings = vec![];
+    if request.only_secrets {
+        rotation_warnings = keep_ended_in_rotation(store, &name, &mut decisions, now);
     }
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), uses_mesh);
     errors.extend(place_adopted_replicas(store, &parsed, &mut decisions, request, now));
@@ -162,6 +159,7 @@ pub(crate) fn deploy(
     if novelty != Novelty::SameVersionFromSource {
         choose_nodes(store, &parsed, &mut decisions, &mut planned, request, now);
     }
+    planned.warnings.extend(rotation_warnings);
     if request.dry_run {
         check_placement(store, &parsed, &decisions, &mut planned, now);
     } else {
@@ -174,6 +172,7 @@ pub(crate) fn deploy(
             version: planned.version,
             rollback_to: None,
             restores_data: false,
+            only_secrets: request.only_secrets,
             uses_mesh,
             grace: request.grace,
             secrets: secret_changes(store, &name, request)?,
@@ -389,9 +388,12 @@ fn decide(
     // The current record, if its template hash is kept.
     let unchanged =
         current.filter(|service| request.no_recreate || service.template.base_hash == base);
-    let nonce = request
-        .recreate_nonce(spec)
-        .or_else(|| health_check_nonce(store, &key, spec, &unchanged?.template, definition));
+    let nonce = request.recreate_nonce(spec).or_else(|| {
+        let current = unchanged.filter(|_| !request.no_recreate)?;
+        health_check_nonce(spec, &current.template, definition).or_else(|| {
+            new_image_nonce(store, definition, &images_of_dependents(store, model, spec, request))
+        })
+    });
     let hash = match (nonce, unchanged) {
         (Some(nonce), _) => definition::forced_template_hash(base, nonce),
         (None, Some(current)) => current.template.hash,
@@ -438,55 +440,6 @@ fn decide(
     record.renew_volumes &= record.rollout.stage != Stage::Done;
     let plan = planned_service(store, &key, current.map(AsRef::as_ref), &record);
     Ok(ServiceDecision { plan, record })
-}
-
-/// The digest or id of the image that a service is pinned to: the requested image, or the previous one if the
-/// image's name has not changed.
-fn pinned_image(
-    store: &Store,
-    key: &ServiceKey,
-    spec: &ServiceSpec,
-    request: &DeployRequest,
-) -> Option<ImageId> {
-    let current = store.state.services().get(key);
-    let current_image = current.and_then(|service| service.template.image.clone());
-    if request.no_recreate && current.is_some() {
-        return current_image;
-    }
-    let is_same_name = store
-        .projects
-        .spec_of(key)
-        .is_some_and(|service| service.container.image == spec.container.image);
-    let current_image = if is_same_name { current_image } else { None };
-    request.images.get(&key.service).cloned().or(current_image)
-}
-
-/// A hash of a service's definition, configs and secrets. It is the template hash, unless `--force-recreate` changes
-/// that. For a pre-rollout job it includes the hashes of the services that wait for it, so that the job runs again for
-/// each of their versions.
-fn base_hash(
-    store: &Store,
-    model: &Model<'_>,
-    spec: &ServiceSpec,
-    definition: &Definition,
-    request: &DeployRequest,
-) -> TemplateHash {
-    let project = model.project;
-    let dependents = model.dependents_by_job.get(&spec.name).into_iter().flatten();
-    let dependents =
-        dependents.filter_map(|service| Some((*service, model.definitions.get(&service.name)?)));
-    let mut dependent_hashes = vec![];
-    for (service, definition) in dependents {
-        dependent_hashes
-            .push(template_hash(store, project, service, definition, request, &[]).to_string());
-        // A job must also run again for a new build of a service, and an init container for any new image.
-        if service.has_build || spec.init_container_of().is_some() {
-            let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
-            dependent_hashes
-                .extend(pinned_image(store, &key, service, request).map(|image| image.to_string()));
-        }
-    }
-    template_hash(store, project, spec, definition, request, &dependent_hashes)
 }
 
 /// The desired state of a service after a request.

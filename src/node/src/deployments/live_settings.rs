@@ -1,10 +1,10 @@
 //! The settings of a service that apply to its running containers, and so are not part of its template hash.
 
 use fizz_cluster::state::Template;
-use fizz_model::{ServiceKey, spec::ServiceSpec};
+use fizz_model::spec::ServiceSpec;
 use serde_json::{Value, json};
 
-use crate::{projects::parsed_compose::Definition, store::Store};
+use crate::projects::parsed_compose::Definition;
 
 const HEALTH_CHECKS: [&str; 2] = ["/healthcheck", "/x-fizz/health"];
 const ALL: [&str; 6] =
@@ -21,20 +21,16 @@ pub(super) fn has_other_health_check(first: &str, second: &str) -> bool {
     differ(first, second, &HEALTH_CHECKS)
 }
 
-/// The number that changes the template hash if a source changes only a service's health check. Nobody watches such a
-/// deployment, so the check is tried in a rollout, which can fail. Otherwise a wrong one would take all replicas away.
+/// The number that changes the template hash if only a service's health check changes. A check belongs to its version, so it is
+/// tried in a rollout, which can fail. Otherwise a wrong one would take all replicas away. A job would run again for it.
 pub(super) fn health_check_nonce(
-    store: &Store,
-    key: &ServiceKey,
     spec: &ServiceSpec,
     current: &Template,
     definition: &Definition,
 ) -> Option<u64> {
-    let source = store.state.sources().get(&key.project)?;
-    let needs_trial = !source.is_paused
-        && !spec.deploy.mode.is_job()
-        && has_other_health_check(&current.definition, &definition.text);
-    // It is the same on all nodes, as both sides of a partition may deploy the commit.
+    let needs_trial =
+        !spec.deploy.mode.is_job() && has_other_health_check(&current.definition, &definition.text);
+    // It is the same on all nodes, as both sides of a partition may deploy the same commit.
     let hash = needs_trial
         .then(|| definition.hasher.template_hash([definition.text.as_bytes()].into_iter()))?;
     u64::try_from(hash.0 >> u64::BITS).ok()

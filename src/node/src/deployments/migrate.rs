@@ -75,6 +75,7 @@ pub(crate) fn migrate(
         restores_data: false,
         uses_mesh: true,
         grace: None,
+        only_secrets: false,
         secrets: vec![],
         takeovers: vec![],
     };

@@ -7,6 +7,8 @@ pub(super) mod cron;
 pub(super) mod decision;
 pub(super) mod deploy;
 pub(super) mod failed_versions;
+mod ended;
+mod pre_deploy;
 mod federation;
 mod history;
 pub(super) mod http_routes;

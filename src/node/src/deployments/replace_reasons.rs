@@ -10,7 +10,7 @@ use fizz_model::{
 
 use super::{
     decision::ServiceDecision, failed_versions::rolled_back, live_settings::has_other_health_check,
-    lookup::dependents_by_job,
+    lookup::dependents_by_job, pre_deploy::is_new_image,
 };
 use crate::{PlannedAction, ReplaceReason, projects::definition, store::Store};
 
@@ -27,6 +27,12 @@ pub(super) fn explain_replacements(
     });
     let changed: BTreeSet<ServiceName> =
         changed.map(|decision| decision.plan.service.clone()).collect();
+    let with_new_image = decisions.iter().filter(|ServiceDecision { plan, record }| {
+        let key = ServiceKey { project: project.name.clone(), service: plan.service.clone() };
+        record.template.image.as_ref().is_some_and(|image| is_new_image(store, &key, image))
+    });
+    let with_new_image: BTreeSet<ServiceName> =
+        with_new_image.map(|decision| decision.plan.service.clone()).collect();
     let dependents_by_job = dependents_by_job(project);
     let deployment = store.state.deployments().get(&project.name);
     let moves_to_mesh = uses_mesh && deployment.is_some_and(|deployment| !deployment.overlay);
@@ -48,13 +54,16 @@ pub(super) fn explain_replacements(
             let changes_networks =
                 mesh_hash == after.hash || (moves_to_mesh && mesh_hash != before.hash);
             reasons.extend(changes_networks.then_some(ReplaceReason::Network));
+            let dependents = || dependents_by_job.get(&key.service).into_iter().flatten();
             if before.base_hash != after.base_hash {
                 reasons.extend(changed_files(store, &key, before, project, spec));
-                let dependents = dependents_by_job.get(&key.service).into_iter().flatten();
-                let dependents = dependents.filter(|service| changed.contains(&service.name));
+                let dependents = dependents().filter(|service| changed.contains(&service.name));
                 reasons.extend(
                     dependents.map(|service| ReplaceReason::Dependent(service.name.clone())),
                 );
+            } else if let Some(service) = dependents().find(|it| with_new_image.contains(&it.name))
+            {
+                reasons.push(ReplaceReason::Dependent(service.name.clone()));
             } else if !changes_networks
                 && !has_other_health_check(&before.definition, &after.definition)
             {

@@ -123,6 +123,9 @@ pub(super) fn restart_replica(
             requests.restarts.extend(runs);
             requests.grace = grace;
         });
+        store.update_service(&key, now, |record| {
+            record.completed_job_slots.remove(&slot);
+        });
     }
     Ok(Response::Done)
 }

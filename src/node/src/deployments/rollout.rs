@@ -20,6 +20,7 @@ use super::{
     completed_init::skip_completed_init_containers,
     cron::cron_start_time,
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
+    ended::keep_completed_in_rollback,
     failed_versions::{failed_template, is_other_version},
     federation::{has_other_imports, import_changes},
     http_routes::console_host_errors,
@@ -179,6 +180,7 @@ pub(crate) fn roll_back(
     if !request.runs_migrations {
         skip_migrations(store, &target_spec, &mut decisions)?;
         warnings.extend(skip_completed_services(store, &target_spec, &mut decisions, now));
+        keep_completed_in_rollback(store, name, &mut decisions, now);
     }
     let next = NextVersion::new(store, &target_spec, &[], &decisions, &removed);
     let takeovers = next.takeovers();
@@ -219,6 +221,7 @@ pub(crate) fn roll_back(
         restores_data,
         uses_mesh: deployment.overlay,
         grace: None,
+        only_secrets: false,
         secrets: vec![],
         takeovers,
     };

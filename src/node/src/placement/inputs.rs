@@ -9,13 +9,16 @@ use std::{
 
 use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage, Template};
 use fizz_model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot};
-use fizz_reconcile::{self as reconcile, Assignment, JobRuns};
+use fizz_reconcile::{Assignment, JobRuns};
 use fizz_scheduler::{
     BoundData, Count, ExistingContainer, PlacementGroup, PlacementRequest, PlacementRules,
     ReplicaBindings, STOPPED_KEEP_PRIORITY_MAX, local_image_key,
 };
 
-use super::{completed::completed_runs, container_sync::has_synced};
+use super::{
+    container_sync::has_synced,
+    ended::{has_completed, runs_of},
+};
 use crate::{
     Now,
     data::{
@@ -34,7 +37,7 @@ pub(super) struct PlacementInput {
     containers: Vec<ExistingContainer>,
     /// The nodes that were requested for slots, except slots that may not change yet.
     target_nodes: BTreeMap<Slot, NodeId>,
-    /// A job's pending and finished replicas.
+    /// The replicas that are still to run, and those that have ended.
     runs: Option<JobRuns>,
     /// A job's slots to place.
     slots_to_place: Option<Vec<Slot>>,
@@ -134,7 +137,7 @@ impl PlacementInput {
         self.bound_rules.as_ref().map(PlacementRules::bindings)
     }
 
-    /// A job's finished replicas and their nodes.
+    /// The replicas that have ended, and their nodes.
     pub(super) fn finished_replicas(&self) -> &[Assignment] {
         self.runs.as_ref().map_or(&[], |runs| runs.finished.as_slice())
     }
@@ -180,22 +183,6 @@ pub(super) fn nodes_with_init_done(
         }
     }
     nodes
-}
-
-/// The pending and completed runs of a job. Another service has them only if a replica has completed.
-pub(crate) fn job_runs(
-    store: &Store,
-    key: &ServiceKey,
-    service: &ServiceRecord,
-    now: Now,
-) -> Option<JobRuns> {
-    let spec = store.projects.spec_of(key)?;
-    if !spec.deploy.mode.is_job() {
-        return completed_runs(store, key, service);
-    }
-    let containers = store.containers.of_service(key);
-    let skew_corrected_time = store.cluster.skew_corrected_time(now);
-    reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), skew_corrected_time)
 }
 
 pub(super) fn placement_inputs(
@@ -285,7 +272,7 @@ fn add_progress(store: &Store, input: &mut PlacementInput, now: Now) {
             target_nodes.entry(volume.slot).or_insert(node);
         }
     }
-    input.runs = job_runs(store, key, record, now);
+    input.runs = runs_of(store, key, record, now);
     input.slots_to_place = input.runs.as_ref().map(|runs| job_slots(store, key, runs));
     input.nodes_with_init_done = nodes_with_init_done(store, key, record);
 }
@@ -402,9 +389,7 @@ fn held_back_replicas<'a>(
 /// Whether a job in the project of `key` has runs that have not finished.
 fn has_pending_runs(store: &Store, key: &ServiceKey, job: &ServiceName, now: Now) -> bool {
     let job = ServiceKey { project: key.project.clone(), service: job.clone() };
-    let job_runs =
-        store.state.services().get(&job).and_then(|service| job_runs(store, &job, service, now));
-    job_runs.is_some_and(|job_runs| !job_runs.pending.is_empty())
+    store.state.services().get(&job).is_some() && !has_completed(store, &job, now)
 }
 
 /// The containers of a singleton. If the records say that several of its containers run, only the last to start counts

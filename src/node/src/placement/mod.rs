@@ -2,7 +2,7 @@
 //!
 //! A *colocation group* is a set of services that must share a node.
 
-pub(super) mod completed;
+pub(super) mod ended;
 pub(super) mod container_sync;
 mod data_waits;
 pub(super) mod inputs;

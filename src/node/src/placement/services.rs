@@ -33,8 +33,9 @@ use crate::{
     store::Store,
 };
 
-/// The reason that `explain` gives for the node of a completed job's replica.
+/// The reasons that `explain` gives for the node of a replica that has ended.
 const COMPLETED: &str = "it completed there";
+const ENDED: &str = "it last ran there";
 
 /// The reason that `explain` gives for the node of a replica with data in an anonymous volume.
 const HAS_ANONYMOUS_DATA: &str = "it has data there in an anonymous volume, which cannot be moved";
@@ -335,9 +336,12 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
         (replica.slot, replica.node, reason)
     });
     response.assignments = explained.collect();
-    response.assignments.extend(
-        finished.iter().map(|assignment| (assignment.slot, assignment.node, COMPLETED.to_owned())),
-    );
+    let completed = store.containers.of_service(key).filter(|it| it.has_completed());
+    let completed: BTreeSet<(Slot, NodeId)> = completed.map(|it| (it.slot, it.node)).collect();
+    for &Assignment { slot, node } in finished {
+        let reason = if completed.contains(&(slot, node)) { COMPLETED } else { ENDED };
+        response.assignments.push((slot, node, reason.to_owned()));
+    }
     let unplaced = placement.unplaced.iter().filter(|slot| slot.service == key.service);
     response.unplaced =
         unplaced.map(|slot| (slot.slot, describe_unplaced(store, &key.project, slot))).collect();

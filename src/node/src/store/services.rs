@@ -18,7 +18,7 @@ impl Store {
         next: &mut ServiceRecord,
     ) {
         self.reset_rollout_if_no_containers(key, next);
-        // Unlike a job, a completed migration runs again when it is started.
+        // Unlike a job, a completed service runs again when it is started.
         let current = self.state.services().get(key);
         if current.is_some_and(|current| next.start_requests > current.start_requests)
             && spec.is_some_and(|spec| !spec.deploy.mode.is_job())

@@ -11,11 +11,14 @@ fn web(retries: u32) -> Value {
 }
 
 #[test]
-fn a_health_check_is_added_changed_and_removed_without_a_restart() {
+fn with_no_recreate_a_health_check_is_added_changed_and_removed_without_a_restart() {
+    let up = |harness: &mut Harness, services| {
+        harness.deploy(services, |request| request.no_recreate = true).unwrap();
+    };
     let mut harness = Harness::new();
-    harness.up(json!({"web": {"image": "web"}}));
+    up(&mut harness, json!({"web": {"image": "web"}}));
     harness.set_healthy("web", false);
-    harness.up(web(99));
+    up(&mut harness, web(99));
     harness.advance(5_000);
     assert!(!harness.is_ready("web"));
     harness.set_healthy("web", true);
@@ -25,14 +28,14 @@ fn a_health_check_is_added_changed_and_removed_without_a_restart() {
     harness.set_healthy("web", false);
     harness.advance(10_000);
     assert_eq!(harness.state("shop-web-1"), S::Healthy);
-    harness.up(web(3));
+    up(&mut harness, web(3));
     harness.advance(3_000);
     assert_eq!(harness.state("shop-web-1"), S::Unhealthy);
     let view = harness.view();
     let reasons: Vec<&str> =
         view.state.containers().filter_map(|container| container.reason.as_deref()).collect();
     assert_eq!(reasons, ["health check failed: connecting to web; refused"]);
-    harness.up(json!({"web": {"image": "web"}}));
+    up(&mut harness, json!({"web": {"image": "web"}}));
     harness.advance(120_000);
     assert!(harness.is_ready("web"));
     assert_eq!((harness.created_count(), harness.start_count("shop-web-1")), (1, 1));

@@ -276,6 +276,21 @@ fn a_job_that_a_service_depends_on_runs_before_each_new_build() {
     }
 }
 
+#[test]
+fn a_pre_deploy_job_runs_before_each_image_that_is_pulled_under_the_same_tag() {
+    let mut harness = Harness::new();
+    harness.exit_immediately("migrate", 0);
+    for (digit, created) in [("a", 2), ("a", 2), ("b", 4), ("b", 4), ("a", 6)] {
+        let image = fizz_model::ImageId(format!("sha256:{}", digit.repeat(64)).into());
+        let images = [("app".parse().unwrap(), image)].into();
+        let plan = harness.deploy(app_with_pre_deploy_job(1), |request| request.images = images);
+        harness.advance(10_000);
+        assert_eq!(harness.created_count(), created, "{digit}");
+        let reasons = plan.unwrap().services.into_iter().flat_map(|it| it.other_reasons);
+        assert!(!reasons.collect::<Vec<_>>().contains(&crate::ReplaceReason::Forced));
+    }
+}
+
 fn scaled_app_with_pre_deploy_job(version: u32, scale: u32) -> serde_json::Value {
     json!({
         "migrate": {"image": "migrate", "x-fizz": {"job": {}}},

@@ -80,3 +80,16 @@ fn a_container_that_another_tool_restarts_at_once_begins_a_new_run() {
     assert!(harness.record(DB).is_serving());
     assert_eq!(harness.record(DB).restart_count, 1);
 }
+
+#[test]
+fn with_unless_stopped_only_a_running_container_starts_after_a_reboot() {
+    let mut harness = stopped("unless-stopped");
+    harness.reboot();
+    harness.advance(60_000);
+    assert!(harness.running().is_empty());
+
+    harness.apply_verb(&["db"], ServiceVerb::Start);
+    harness.reboot();
+    harness.advance(60_000);
+    assert_eq!(harness.running(), [DB]);
+}

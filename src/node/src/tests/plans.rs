@@ -90,7 +90,7 @@ fn deployments_and_rollbacks_give_exactly_the_reasons_of_any_set_of_changes() {
             }
         });
         assert_eq!(reasons(&plan, "web"), expected);
-        let job_runs = expected.iter().any(|reason| *reason != "image");
+        let job_runs = !expected.is_empty();
         assert_eq!(reasons(&plan, "migrate"), Vec::from_iter(job_runs.then_some("web")));
         if set != 0 {
             let Ok(Response::Planned(plan)) = harness.roll_back(None, None) else {

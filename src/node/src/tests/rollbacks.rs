@@ -196,3 +196,18 @@ fn each_setting_that_replaces_no_container_is_a_version_that_can_be_rolled_back(
         assert_eq!(definition(&harness) == first, is_version, "{key}");
     }
 }
+
+#[test]
+fn a_rollback_does_not_repeat_a_seed_that_it_does_not_change() {
+    let mut harness = Harness::new();
+    harness.exit_immediately("seed", 0);
+    for image in ["web:1", "web:2"] {
+        harness.up(json!({"web": {"image": image}, "seed": {"image": "seed"}}));
+        harness.advance(10_000);
+    }
+    let runs = harness.start_count("shop-seed-1");
+    harness.roll_back(None, None).unwrap();
+    harness.advance(10_000);
+    assert_eq!(harness.images("web"), ["web:1"]);
+    assert_eq!(harness.start_count("shop-seed-1"), runs);
+}

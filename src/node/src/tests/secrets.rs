@@ -334,6 +334,44 @@ fn a_rotation_does_not_run_the_old_migration_again() {
     harness.advance(10_000);
     let mut starts = harness.log();
     starts.retain(|line| line.starts_with("start"));
-    assert_eq!(starts, ["start shop-db-1", "start shop-migrate-1"]);
+    assert_eq!(starts, ["start shop-db-1"]);
+
+    harness.apply_verb(&["migrate"], ServiceVerb::Start);
+    harness.advance(10_000);
     assert_eq!(harness.secrets("shop-migrate-1"), ["two"]);
+}
+
+#[test]
+fn what_has_ended_gets_a_rotated_secret_with_its_next_run() {
+    let restarts_with_web =
+        json!({"web": {"condition": "service_started", "required": true, "restart": true}});
+    for (key, value, status) in [
+        ("restart", json!("no"), 0),
+        ("restart", json!("no"), 1),
+        ("x-fizz", json!({"job": {}}), 0),
+        ("x-fizz", json!({"job": {}}), 1),
+        ("depends_on", restarts_with_web, 0),
+    ] {
+        let mut harness = Harness::new();
+        create_secret(&mut harness, "*", "one");
+        let mut services = web("web");
+        services["seed"] = services["web"].clone();
+        services["seed"][key] = value;
+        harness.exit_immediately("seed", status);
+        deploy(&mut harness, services, json!({"name": "db", "external": true}), |_| ()).unwrap();
+        harness.advance(60_000);
+        harness.keep_running("seed");
+
+        for value in ["one", "two", "three"] {
+            rotate_secret(&mut harness, value, false).unwrap();
+            harness.advance(60_000);
+            assert_eq!(harness.running(), ["shop-web-1"], "{key} {status} {value}");
+            assert_eq!(harness.secrets("shop-web-1"), [value]);
+        }
+
+        harness.apply_verb(&["seed"], ServiceVerb::Restart { grace: None, no_deps: true });
+        harness.advance(1_000);
+        assert_eq!(harness.running(), ["shop-seed-1", "shop-web-1"], "{key} {status}");
+        assert_eq!(harness.secrets("shop-seed-1"), ["three"]);
+    }
 }

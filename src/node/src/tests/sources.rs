@@ -86,7 +86,8 @@ fn a_sources_new_health_check_is_tried_in_a_rollout_that_can_fail() {
     let mut harness = Harness::new();
     harness.up(checked_with("first"));
     harness.advance(20_000);
-    assert_ne!(harness.up(checked_with("right")).services[0].action, PlannedAction::Replace);
+    assert_eq!(harness.up(checked_with("right")).services[0].action, PlannedAction::Replace);
+    harness.advance(20_000);
     follow(&mut harness, Some(URL)).unwrap();
     assert_eq!(harness.up(checked_with("right")).services[0].action, PlannedAction::Keep);
 

@@ -89,9 +89,9 @@ struct Service<'a> {
     key: &'a ServiceKey,
     record: &'a ServiceRecord,
     spec: Option<&'a ServiceSpec>,
-    /// The containers on nodes that are not dead.
+    /// The containers on nodes that are not dead, and those whose replicas have ended.
     live: Vec<&'a ContainerRecord>,
-    /// The containers on dead nodes.
+    /// The other containers.
     lost: Vec<&'a ContainerRecord>,
     /// Why a replica waits without a container.
     missing_replica: Option<&'a str>,
@@ -143,6 +143,28 @@ pub(super) fn assess(
     }
 }
 
+/// Whether a container on a dead node has the result of its replica, which is therefore not replaced. `all` has the containers
+/// of its service.
+fn keeps_result(
+    view: &NodeView,
+    record: &ServiceRecord,
+    spec: Option<&ServiceSpec>,
+    container: &ContainerRecord,
+    all: &[&ContainerRecord],
+) -> bool {
+    let key = &container.service;
+    let is_alone = || all.iter().all(|it| it.id == container.id || it.slot != container.slot);
+    let is_reported = || match view.stuck.get(key) {
+        Some(reason) => **reason == container.describe_end(),
+        None => view.ready.contains(key),
+    };
+    container.is_at_rest(record)
+        && record.desired_state == DesiredState::Run
+        && spec.is_some_and(|spec| !spec.deploy.mode.is_global() && spec.x_fizz.cron.is_none())
+        && is_reported()
+        && is_alone()
+}
+
 impl<'a> Service<'a> {
     fn new(
         view: &'a NodeView,
@@ -153,9 +175,11 @@ impl<'a> Service<'a> {
     ) -> Self {
         let spec =
             view.projects.get(&key.project).and_then(|project| project.services.get(&key.service));
-        let own = cluster.containers.get(key).into_iter().flatten().copied();
-        let (lost, live) = own.partition(|container| view.is_dead(container.node));
         let spec = spec.map(AsRef::as_ref);
+        let own = cluster.containers.get(key).map(Vec::as_slice).unwrap_or_default();
+        let (lost, live) = own.iter().copied().partition(|container| {
+            view.is_dead(container.node) && !keeps_result(view, record, spec, container, own)
+        });
         let missing_replica = view.missing_replicas.get(key).map(AsRef::as_ref);
         Self { view, cluster, key, record, spec, live, lost, missing_replica, now }
     }

@@ -27,8 +27,8 @@ pub struct ServiceRecord {
     /// For a service with a cron schedule: only scheduled times after this one get a run. A run has its time as its
     /// slot.
     pub cron_start_time: Option<ScheduledTime>,
-    /// For a job: the completed replicas whose container records were deleted with their nodes. A new template or a
-    /// restart clears them.
+    /// The completed replicas that need no container, as after the removal of their node. A new definition or a restart clears
+    /// them, and so does a start unless the service is a job.
     pub completed_job_slots: BTreeSet<Slot>,
     /// The number of replicas, from the definition or from `fizz scale`.
     pub replicas: u32,

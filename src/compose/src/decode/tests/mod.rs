@@ -136,7 +136,8 @@ fn the_restart_policy_of_deploy_has_priority() {
         ("on-failure:5", RestartCondition::OnFailure, Some(5)),
         ("", RestartCondition::Unset, None),
     ] {
-        let expected = RestartSpec { condition, attempts_max, ..defaults };
+        let unless_stopped = text == "unless-stopped";
+        let expected = RestartSpec { condition, attempts_max, unless_stopped, ..defaults };
         assert_eq!(spec(json!({"restart": text})), expected, "{text}");
     }
     let policy = json!({
@@ -147,6 +148,7 @@ fn the_restart_policy_of_deploy_has_priority() {
         delay: Some(Millis(2000)),
         attempts_max: Some(3),
         window: Some(Millis(60_000)),
+        unless_stopped: false,
     };
     let with_both = json!({"restart": "always", "deploy": {"restart_policy": policy}});
     assert_eq!(spec(with_both), expected);

@@ -17,7 +17,7 @@ use crate::{
         view::{DataView, Layout},
     },
     placement::{
-        inputs::job_runs,
+        ended::has_completed,
         services::{colocation_group_of, colocation_groups, simulate_placement},
     },
     store::Store,
@@ -53,10 +53,7 @@ impl VolumeGroup {
         self.services().any(|key| {
             let is_scheduled =
                 store.projects.spec_of(&key).is_some_and(|spec| spec.x_fizz.cron.is_some());
-            let service = store.state.services().get(&key);
-            let runs = service.and_then(|service| job_runs(store, &key, service, now));
-            !is_stopped(store, &key)
-                && (is_scheduled || runs.is_none_or(|runs| !runs.pending.is_empty()))
+            !is_stopped(store, &key) && (is_scheduled || !has_completed(store, &key, now))
         })
     }
 }

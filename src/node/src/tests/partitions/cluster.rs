@@ -378,10 +378,20 @@ impl Cluster {
         index: usize,
         is_selected: fn(&ObservedContainer) -> bool,
     ) {
+        self.exit_where(index, 0, is_selected);
+    }
+
+    /// Ends the selected containers of a machine with an exit code.
+    pub(super) fn exit_where(
+        &mut self,
+        index: usize,
+        code: i64,
+        is_selected: fn(&ObservedContainer) -> bool,
+    ) {
         let finished_at = self.wall();
         let mut completed = vec![];
         for container in self.machines[index].containers.values_mut().filter(|it| is_selected(it)) {
-            container.state = RuntimeState::Exited { code: 0, oom_killed: false, finished_at };
+            container.state = RuntimeState::Exited { code, oom_killed: false, finished_at };
             completed.push(container.container);
         }
         for container in completed {

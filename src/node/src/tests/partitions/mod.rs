@@ -6,7 +6,7 @@ mod backups;
 mod certificates;
 mod health_checks;
 mod cluster;
-mod completed;
+mod ended;
 mod data_affinity;
 mod data_ties;
 mod group_data;

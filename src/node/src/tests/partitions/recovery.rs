@@ -58,7 +58,7 @@ fn replicas_that_a_power_cut_has_piled_up_spread_out_after_five_minutes() {
 fn a_server_that_has_exited_fails_over_like_any_other() {
     let mut cluster = Cluster::new(3);
     cluster.advance(15_000);
-    cluster.up(0, json!({"web": service(json!({}))}));
+    cluster.up(0, json!({"web": service(json!({"expose": ["80"]}))}));
     cluster.advance(6_000);
     let node = cluster.running()[0];
     cluster.complete_containers(node);

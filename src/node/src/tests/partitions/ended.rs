@@ -1,4 +1,4 @@
-//! A service that has completed runs again only if a user asks for that.
+//! A service that has ended runs again only if a user asks for that.
 
 use fizz_cluster::state::EncodingVersion;
 use serde_json::{Value, json};
@@ -31,6 +31,11 @@ fn shared_network() -> Value {
 
 /// The migration has completed on the first node, where `web` runs. Only the second node can take them over.
 fn migrated(services: Value) -> Cluster {
+    ended_with(services, 0)
+}
+
+/// The same, for any exit status of the services other than `web`.
+fn ended_with(services: Value, status: i64) -> Cluster {
     let mut cluster = Cluster::new(3);
     for node in 0..3 {
         cluster.upgrade(node, EncodingVersion::NEWEST);
@@ -48,7 +53,7 @@ fn migrated(services: Value) -> Cluster {
     let request = DeployRequest { model, ..DeployRequest::default() };
     cluster.request(0, Request::Deploy(Box::new(request)));
     cluster.advance(6_000);
-    cluster.complete_where(0, |container| container.service.as_str() != "web");
+    cluster.exit_where(0, status, |container| container.service.as_str() != "web");
     cluster.advance(6_000);
     cluster.uncordon(1);
     cluster.advance(6_000);
@@ -142,15 +147,116 @@ fn a_user_can_repeat_a_migration_whose_container_is_gone() {
 }
 
 #[test]
-fn a_completed_service_follows_the_service_that_needs_its_container() {
+fn a_container_that_another_one_needs_moves_with_it_and_does_not_run() {
     let mut services = services(&json!({}));
-    services["web"]["volumes_from"] = json!(["migrate"]);
-    let mut cluster = migrated(services);
+    services["web"]["volumes_from"] = json!(["migrate:ro"]);
+    for leave in [Cluster::power_off, Cluster::drain] {
+        let mut cluster = migrated(services.clone());
+        leave(&mut cluster, 0);
+        assert_only_web_has_moved(&mut cluster);
+    }
+}
+
+/// A service with these keys that nothing waits for, and a web server.
+fn seed_and_web(keys: Value) -> Value {
+    let web = json!({"expose": ["80"]});
+    json!({"seed": service(keys), "web": service(web)})
+}
+
+#[test]
+fn nothing_that_has_ended_runs_again_when_its_node_dies_or_is_drained_and_is_removed() {
+    let cases = [
+        (json!({}), 0),
+        (json!({}), 1),
+        (json!({"restart": "no"}), 0),
+        (json!({"restart": "no"}), 137),
+        (json!({"restart": "on-failure"}), 0),
+        (json!({"x-fizz": {"job": {"retries": 0}}}), 1),
+        (json!({"expose": ["80"]}), 1),
+    ];
+    for (keys, status) in cases {
+        for leave in [Cluster::power_off, Cluster::drain] {
+            let mut cluster = ended_with(seed_and_web(keys.clone()), status);
+            let expect_no_run = |cluster: &mut Cluster| {
+                cluster.advance(60_000);
+                let runs = (cluster.running(), cluster.start_count());
+                assert_eq!(runs, (vec![1], 3), "{keys} {status}: {}", cluster.describe());
+            };
+            leave(&mut cluster, 0);
+            expect_no_run(&mut cluster);
+            let reason = if status == 0 {
+                String::new()
+            } else {
+                format!("shop-seed-1: exited with status {status}")
+            };
+            assert_eq!(cluster.stuck_reasons(1), reason, "{keys}");
+
+            cluster.power_off(0);
+            expect_no_run(&mut cluster);
+            cluster.remove_node(1, 0);
+            expect_no_run(&mut cluster);
+
+            cluster
+                .request(1, Request::Services("shop".parse().unwrap(), vec![], ServiceVerb::Start));
+            cluster.advance(60_000);
+            assert_eq!(cluster.running(), [1, 1], "{keys} {status}: {}", cluster.describe());
+        }
+    }
+}
+
+#[test]
+fn a_server_that_may_have_ended_with_its_machine_is_replaced() {
+    for status in [0, 143] {
+        let mut cluster = ended_with(seed_and_web(json!({"expose": ["80"]})), status);
+        cluster.power_off(0);
+        cluster.advance(60_000);
+        assert_eq!(cluster.running(), [1, 1], "{}", cluster.describe());
+    }
+}
+
+#[test]
+fn a_run_that_was_repeated_for_a_dead_node_stays_completed() {
+    let mut cluster = Cluster::new(3);
+    cluster.advance(15_000);
+    cluster.up(0, json!({"seed": service(json!({}))}));
+    cluster.advance(6_000);
+    let [first] = cluster.running()[..] else { panic!("{}", cluster.describe()) };
+    cluster.power_off(first);
+    cluster.advance(60_000);
+    let [second] = cluster.running()[..] else { panic!("{}", cluster.describe()) };
+    cluster.complete_containers(second);
+    cluster.advance(1_000);
+
+    cluster.drain(second);
+    cluster.advance(60_000);
+    assert_eq!(cluster.start_count(), 2, "{}", cluster.describe());
+    cluster.boot(first);
+    cluster.advance(60_000);
+    assert_eq!(cluster.start_count(), 2, "{}", cluster.describe());
+}
+
+#[test]
+fn the_earlier_version_of_a_seed_does_not_run_again_while_its_update_waits() {
+    let mut services = services(&json!({}));
+    services["seed"] = service(json!({}));
+    let mut cluster = migrated(services.clone());
+    cluster.drain(0);
+    cluster.advance(30_000);
+    services["seed"]["image"] = json!("app:2");
+    services["migrate"]["image"] = json!("app:2");
+    cluster.up(1, services);
+    cluster.advance(10_000);
+    cluster.exit_where(1, 1, |container| container.service.as_str() == "migrate");
+    let starts = cluster.start_count();
+
     cluster.power_off(0);
     cluster.advance(60_000);
-    cluster.complete_where(1, |container| container.service.as_str() == "migrate");
-    cluster.advance(10_000);
-    assert_eq!((cluster.running(), cluster.start_count()), (vec![1], 4), "{}", cluster.describe());
+    assert_eq!(
+        (cluster.running(), cluster.start_count()),
+        (vec![1], starts),
+        "{}",
+        cluster.describe()
+    );
 }
 
 #[test]
