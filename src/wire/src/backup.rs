@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The version of this format. It is incremented with every change of what a backup can contain.
-pub const BACKUP_VERSION: u32 = 10;
+pub const BACKUP_VERSION: u32 = 11;
 
 /// A request for a backup.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -236,13 +236,16 @@ pub struct SavedProject {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SavedService {
-    /// Its desired state.
+    /// Its desired state. A service that has failed and is not restarted is saved as stopped.
     pub intent: ServiceIntent,
     /// How many replicas it has.
     pub replicas: u32,
     /// Whether it runs on a schedule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cron: bool,
+    /// The numbers of its replicas that have completed, and do not run again. Since version 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub completed: Vec<u32>,
     /// The template of its containers.
     pub template: SavedTemplate,
 }

@@ -7,6 +7,7 @@ mod contexts;
 mod copied_files;
 mod dead_node;
 mod deep;
+mod ended;
 mod engines;
 mod federation;
 mod forwarded_commands;

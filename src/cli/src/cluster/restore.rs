@@ -12,7 +12,7 @@ use age::{
     secrecy::SecretString,
 };
 use clap::Args;
-use fizz_wire::{Backup, NodeAvailability, SavedData, SavedNode, SavedProject};
+use fizz_wire::{Backup, NodeAvailability, SavedData, SavedNode, SavedProject, ServiceIntent};
 use zeroize::Zeroizing;
 
 use super::backup::{BACKUP_BYTES_MAX, read_passphrase_file, read_secret_file};
@@ -238,6 +238,17 @@ pub(crate) fn restored_text(backup: &Backup, node: &str) -> String {
         projects => format!("Starting the restored projects: {}.", projects.join(", ")),
     };
     text.extend(data_advice(backup).map(|advice| format!("\n{advice}")));
+    for (name, project) in &backup.projects {
+        let schedules =
+            project.services.iter().filter(|(_, it)| it.cron && it.intent == ServiceIntent::Run);
+        let schedules: Vec<&str> = schedules.map(|(service, _)| service.as_str()).collect();
+        if !schedules.is_empty() {
+            text += &format!(
+                "\nThe schedules of {name} are suspended; once its data is back, resume them with `fizz -p {name} start {}`.",
+                schedules.join(" ")
+            );
+        }
+    }
     if !backup.grants.is_empty() {
         text += &format!(
             "\nThese access tokens are valid again, even if they were revoked after the backup: {}.",

@@ -11,9 +11,9 @@ use fizz_cluster::{
         Template,
     },
 };
-use fizz_model::{ProjectName, WallTime};
-use fizz_node::deployed_services;
+use fizz_model::{ProjectName, ServiceKey, WallTime};
 use fizz_node::sources::{owner_of, parent_of};
+use fizz_node::{Outcome, deployed_services};
 use fizz_wire::{
     BACKUP_VERSION, Backup, JsonText, NodeAvailability, RegistryCredentials, SavedCertificate,
     SavedChannel, SavedGrant, SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService,
@@ -29,11 +29,15 @@ pub(crate) struct Origin {
     pub(crate) now: WallTime,
 }
 
+/// The results of the services whose replicas have ended.
+type Outcomes = BTreeMap<ServiceKey, Outcome>;
+
 /// Collects everything that users made in a cluster, with its secrets in plain text. Fails if a secret cannot be
 /// decrypted, as a backup without it would be incomplete. A stored secret has two layers of encryption: `keys` remove
 /// the outer one, and `vault` the inner one.
 pub(crate) fn collect(
     state: &ClusterState,
+    outcomes: &Outcomes,
     keys: WrappingKeys<'_>,
     vault: &Vault,
     origin: Origin,
@@ -112,7 +116,7 @@ pub(crate) fn collect(
         nodes: nodes.map(|(id, record)| (id.to_string(), saved_node(state, *id, record))).collect(),
         registries,
         secrets: external_secrets,
-        projects: saved_projects(state, project_secrets),
+        projects: saved_projects(state, outcomes, project_secrets),
         grants: grants.map(|(name, record)| (name.to_string(), saved_grant(record))).collect(),
         certificates,
         acme_account,
@@ -127,6 +131,7 @@ pub(crate) fn collect(
 /// The projects that are not being removed, and are no previews.
 fn saved_projects(
     state: &ClusterState,
+    outcomes: &Outcomes,
     mut secrets: BTreeMap<ProjectName, ProjectSecrets>,
 ) -> BTreeMap<String, SavedProject> {
     let deployments = state
@@ -135,7 +140,7 @@ fn saved_projects(
         .filter(|(name, it)| it.removal.is_none() && parent_of(state, name).is_none());
     let projects = deployments.map(|(name, deployment)| {
         let secrets = secrets.remove(name).unwrap_or_default();
-        (name.to_string(), saved_project(state, name, deployment, secrets))
+        (name.to_string(), saved_project(state, outcomes, name, deployment, secrets))
     });
     projects.collect()
 }
@@ -221,18 +226,22 @@ fn saved_node(state: &ClusterState, id: fizz_model::NodeId, record: &NodeRecord)
 
 fn saved_project(
     state: &ClusterState,
+    outcomes: &Outcomes,
     name: &ProjectName,
     deployment: &DeploymentRecord,
     secrets: ProjectSecrets,
 ) -> SavedProject {
     let services = deployed_services(state, name).filter_map(|(service, record)| {
+        let key = ServiceKey { project: name.clone(), service: service.clone() };
+        let outcome = outcomes.get(&key).cloned().unwrap_or_default();
         let desired_state = match record.desired_state {
+            DesiredState::Run if outcome.has_failed => ServiceIntent::Stop,
             DesiredState::Run => ServiceIntent::Run,
             DesiredState::Stop => ServiceIntent::Stop,
             DesiredState::RemoveContainers { .. } => ServiceIntent::Remove,
             DesiredState::DeleteService { .. } => return None,
         };
-        Some((service.to_string(), saved_service(record, desired_state)))
+        Some((service.to_string(), saved_service(record, desired_state, &outcome)))
     });
     SavedProject {
         version: deployment.version,
@@ -251,11 +260,16 @@ fn saved_project(
     }
 }
 
-fn saved_service(record: &ServiceRecord, desired_state: ServiceIntent) -> SavedService {
+fn saved_service(
+    record: &ServiceRecord,
+    desired_state: ServiceIntent,
+    outcome: &Outcome,
+) -> SavedService {
     SavedService {
         intent: desired_state,
         replicas: record.replicas,
         cron: record.cron_start_time.is_some(),
+        completed: outcome.completed.iter().map(|slot| slot.0).collect(),
         template: saved_template(&record.template),
     }
 }

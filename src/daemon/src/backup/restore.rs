@@ -2,10 +2,7 @@
 //!
 //! The restoring node is the only node of the new cluster. Secrets are sealed with the key in a [`Vault`].
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use fizz_certificates::Bundle;
@@ -20,7 +17,7 @@ use fizz_cluster::{
 };
 use fizz_model::{
     ChannelName, ImageId, NodeId, NodeState, ProjectName, ProjectPattern, ProjectSelector,
-    ScheduledTime, ServiceKey, ServiceName, WallTime, registry,
+    ScheduledTime, ServiceKey, ServiceName, Slot, WallTime, registry,
 };
 use fizz_wire::{
     Backup, NodeAvailability, ProjectRight, RegistryCredentials, SavedCertificate, SavedChannel,
@@ -257,10 +254,12 @@ fn deployment_changes(
     Ok(changes)
 }
 
-/// The record of a restored service. It has no containers yet, so all replicas start from the saved template (the
-/// container definition), as after the first `fizz up`.
+/// The record of a restored service. It has no containers yet, so all replicas that have not completed start from the
+/// saved template (the container definition), as after the first `fizz up`.
 fn service_record(saved: &SavedService, now: WallTime) -> Result<ServiceRecord, String> {
     let desired_state = match &saved.intent {
+        // The data is not back yet, and the original cluster may still run the schedule.
+        ServiceIntent::Run if saved.cron => DesiredState::Stop,
         ServiceIntent::Run => DesiredState::Run,
         ServiceIntent::Stop => DesiredState::Stop,
         ServiceIntent::Remove => DesiredState::RemoveContainers { volumes: false },
@@ -274,7 +273,7 @@ fn service_record(saved: &SavedService, now: WallTime) -> Result<ServiceRecord, 
         rollout: Rollout { stage, last_failure: None },
         target_nodes: BTreeMap::new(),
         cron_start_time: saved.cron.then(|| ScheduledTime::from_time(now)),
-        completed_job_slots: BTreeSet::new(),
+        completed_job_slots: saved.completed.iter().copied().map(Slot).collect(),
         replicas: saved.replicas,
         desired_state,
         restart_requests: 0,

@@ -21,7 +21,8 @@ use fizz_model::{
     AccessRole, ContainerId, ContentHash, ImageId, NodeId, NodeState, ScheduledTime, SecretScope,
     ServiceKey, Slot, TemplateHash, TokenId, WallTime,
 };
-use fizz_wire::{Backup, JsonText};
+use fizz_node::Outcome;
+use fizz_wire::{Backup, JsonText, ServiceIntent};
 
 use super::*;
 
@@ -281,10 +282,19 @@ fn a_restored_cluster_has_the_channels_with_their_urls() {
 }
 
 fn create_backup(state: &ClusterState, vault: &Vault) -> Backup {
+    create_backup_with(state, &BTreeMap::new(), vault)
+}
+
+fn create_backup_with(
+    state: &ClusterState,
+    outcomes: &BTreeMap<ServiceKey, Outcome>,
+    vault: &Vault,
+) -> Backup {
     let origin = Origin { cluster: "home".into(), now: NOW };
     let keys = Keyring::new(Epoch(1), Key::new([1; 32]));
     let keys = WrappingKeys { cluster: &keys, locks: &LockKeys::default() };
-    let json = serde_json::to_vec_pretty(&collect(state, keys, vault, origin).unwrap()).unwrap();
+    let json =
+        serde_json::to_vec_pretty(&collect(state, outcomes, keys, vault, origin).unwrap()).unwrap();
     Backup::read(&json).unwrap()
 }
 
@@ -355,8 +365,12 @@ fn a_restored_cluster_has_the_same_projects_secrets_and_versions() {
     let author_ids: Vec<u128> =
         restored.revisions_of(&project).map(|(_, record)| record.created_by.0).collect();
     assert_eq!(author_ids, [2, 50, 2]);
-    // A backup of the restored cluster is the same.
-    let second_backup = create_backup(&restored, &vault);
+    // A backup of the restored cluster is the same, except that its schedule is suspended.
+    let mut second_backup = create_backup(&restored, &vault);
+    let report =
+        second_backup.projects.get_mut("shop").unwrap().services.get_mut("report").unwrap();
+    assert_eq!(report.intent, ServiceIntent::Stop);
+    report.intent = ServiceIntent::Run;
     let text = |backup: &Backup| serde_json::to_string(&backup.projects["shop"].services).unwrap();
     assert_eq!(text(&second_backup), text(&backup));
 }
@@ -408,6 +422,24 @@ fn restored_services_start_without_containers_and_rollout_history() {
         (Some(ScheduledTime::from_time(NOW)), Stage::Done)
     );
     assert_eq!(restored.containers().count(), 0);
+}
+
+#[test]
+fn what_has_completed_or_failed_does_not_run_in_a_restored_cluster() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let key = ServiceKey { project: "shop".parse().unwrap(), service: "seed".parse().unwrap() };
+    let mut state = cluster(&vault);
+    let seed = Change::Service(key.clone(), Some(Arc::new(service(DesiredState::Run))));
+    drop(state.write_changes(vec![seed], NOW));
+
+    for (has_failed, desired_state) in [(false, DesiredState::Run), (true, DesiredState::Stop)] {
+        let outcome = Outcome { completed: [Slot(2)].into(), has_failed };
+        let backup = create_backup_with(&state, &[(key.clone(), outcome)].into(), &vault);
+        let restored = restore_state(&backup, &vault, 50, "kitchen");
+        let seed = restored.services().get(&key).unwrap();
+        assert_eq!(seed.completed_job_slots, [Slot(2)].into());
+        assert_eq!(seed.desired_state, desired_state);
+    }
 }
 
 #[test]

@@ -38,7 +38,7 @@ impl ClusterAdmin {
         let cluster_keys = self.keys();
         let result = tasks::blocking(move || {
             let keys = WrappingKeys { cluster: &cluster_keys, locks: &view.lock_keys };
-            let backup = collect(&view.state, keys, &vault, origin)?;
+            let backup = collect(&view.state, &view.outcomes(), keys, &vault, origin)?;
             encrypt(&backup, &recipients)
                 .map_err(|error| format!("can't encrypt the backup: {error}"))
         });
