@@ -17,6 +17,8 @@ mod data;
 mod data_disks;
 #[path = "sim/deployment_checks.rs"]
 mod deployment_checks;
+#[path = "sim/ended.rs"]
+mod ended;
 #[path = "sim/events.rs"]
 mod events;
 #[path = "sim/effects.rs"]
@@ -319,6 +321,22 @@ fn a_completed_job_of_a_superseded_version_never_starts() {
     if must_cover_all_faults(&seeds, MIGRATION_SEEDS) {
         let missing = counters.missing(migrations::REQUIRED);
         assert_eq!(missing, Vec::<&str>::new(), "these never happened");
+    }
+}
+
+/// The seeds of a short run of the scenario with services that end.
+const ENDED_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5];
+
+#[test]
+fn what_has_ended_runs_again_only_on_a_command() {
+    let seeds = seeds("FIZZ_SIM_ENDED_SEEDS", ENDED_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) = run_seeds(&seeds, log, "what_has_ended", |seed, log| {
+        run_scenario(2 + Random::new(!seed).below(3), seed, log, Simulation::run_ended)
+    });
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, ENDED_SEEDS) {
+        assert_eq!(counters.missing(ended::REQUIRED), Vec::<&str>::new(), "these never happened");
     }
 }
 

@@ -24,6 +24,9 @@ pub(crate) struct Guarantees {
     completed: BTreeMap<JobReplica, BTreeSet<ContainerId>>,
     /// The containers whose last run has completed.
     completed_containers: BTreeSet<ContainerId>,
+    /// The replicas that have ended, and that no user has asked to run again.
+    pub(crate) ended: BTreeSet<(ServiceKey, Slot)>,
+    pub(crate) starts: crate::runs_once::Starts,
     /// The tick after which each scheduled service must run.
     pub(crate) scheduled_since: BTreeMap<ProjectName, ScheduledTime>,
 }
@@ -51,7 +54,7 @@ impl Simulation {
         stack.map_or(ServiceKind::Replicated, |stack| stack.settings.kind)
     }
 
-    /// Records that a container has started. A singleton must not run twice.
+    /// Records that a container has started. A singleton must not run twice, and what has ended must stay ended.
     pub(crate) fn record_start(&mut self, index: usize, container: ContainerId) {
         let containers = self.machines[index].containers.values();
         let Some(started) = containers.into_iter().find(|observed| observed.container == container)
@@ -60,6 +63,11 @@ impl Simulation {
         };
         let key = ServiceKey { project: started.project.clone(), service: started.service.clone() };
         let (slot, name) = (started.slot, started.name.clone());
+        let replica = (key.clone(), slot);
+        if self.workload.as_ref().is_some_and(|it| it.guarantees.ended.contains(&replica)) {
+            return self
+                .fail(format!("{name} runs again on n{index}, and no command asked for it"));
+        }
         if self.kind_of(&key) != ServiceKind::Singleton {
             return;
         }
