@@ -78,7 +78,7 @@ pub(crate) struct RmArgs {
     /// Node names, IDs or ID prefixes
     #[arg(required = true, value_name = "NODE")]
     pub(crate) nodes: Vec<String>,
-    /// Remove the node even if it is alive
+    /// Remove the node even if it is alive; it then removes its containers and becomes standalone
     #[arg(short, long)]
     pub(crate) force: bool,
     /// Don't rotate the cluster key; anyone with the node's disk can still decrypt traffic between nodes

@@ -284,7 +284,10 @@ async fn serve(
 ) {
     let admin = &peers.admin;
     let is_welcome = |preamble: &Preamble, node| {
-        !preamble.reconnects_by_own_key() || admin.view().may_reconnect(node)
+        // A former member is told that it was removed.
+        !preamble.reconnects_by_own_key()
+            || admin.view().may_reconnect(node)
+            || !admin.is_admitted(node)
     };
     let accepted =
         stream::accept(tcp, admin.identity(), |preamble| admin.psk(preamble), is_welcome).await;

@@ -2,18 +2,20 @@
 //!
 //! The member proves its identity with its own key. It trusts the other end if that is a member that it knows, or has the
 //! secret of a token that a person has given it. It gets the whole state, in which the cluster's keys are encrypted for it.
+//!
+//! A node that was removed tries the same, as nobody answers it. It is told so, and leaves the cluster.
 
 use std::time::Duration;
 
 use fizz_cluster::{
     gossip::{DatagramNumber, Epoch, Fetched, SyncStep, WholeState},
-    state::{EncodingVersion, VersionVector, decode_vector, encode_vector},
+    state::{ClusterState, EncodingVersion, VersionVector, decode_vector, encode_vector},
 };
 use fizz_model::NodeId;
 use fizz_node::{Event, Reconnect, Request, Response, Standing};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{
     ClusterAdmin,
@@ -27,6 +29,9 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long a node may take to store the state and the key that it has received.
 const STORE_TIMEOUT: Duration = Duration::from_secs(30);
+
+const REMOVED: &str =
+    "this node was removed from the cluster; run `fizz leave --force`, and join again";
 
 /// A member's [`Standing`].
 #[derive(Serialize, Deserialize)]
@@ -46,6 +51,17 @@ enum ReconnectResponse {
         epoch: u32,
         last_datagram: DatagramNumber,
     },
+    /// The state with this version vector does not have the node as a member.
+    NoMember {
+        version_vector: Vec<u8>,
+    },
+}
+
+/// What a member has answered.
+enum Answer {
+    NotLockedOut,
+    Offer(Box<Offer>),
+    NoMember(VersionVector),
 }
 
 /// Tries to reconnect through a member that this node knows.
@@ -57,13 +73,35 @@ pub(super) async fn by_own_key(admin: &ClusterAdmin, attempt: Reconnect) -> Resu
     let connected =
         stream::connect(&address, preamble, &key, admin.identity(), Some(through)).await;
     let (stream, _) = connected.map_err(|error| error.to_string())?;
+    let answer = request_state(stream, &standing).await?;
     // A stream that stays open can outlast the removal of its other end.
-    if let Some(offer) = request_state(stream, &standing).await?
-        && admin.is_admitted(through)
-    {
-        offer.accept(admin, through).await;
+    if !admin.is_admitted(through) {
+        return Ok(());
+    }
+    match answer {
+        Answer::Offer(offer) => offer.accept(admin, through).await,
+        Answer::NoMember(vector)
+            if has_seen_admission(&admin.state(), admin.identity().id(), &vector) =>
+        {
+            warn!(node = %through, "this node was removed from the cluster, so it leaves it and stops its containers");
+            admin.node().request(Request::Leave).await.map_err(|refusal| refusal.to_string())?;
+        }
+        Answer::NoMember(_) | Answer::NotLockedOut => {}
     }
     Ok(())
+}
+
+/// Whether a member with this version vector has heard that this node joined. Otherwise it may only be behind.
+fn has_seen_admission(state: &ClusterState, me: NodeId, vector: &VersionVector) -> bool {
+    if vector.last_sequence(state.writer_id()) > 0 {
+        return true;
+    }
+    // A node that starts without an answer takes a new writer id, which no member has seen.
+    let admission = state.nodes().get(&me).and_then(|node| node.admission.as_ref());
+    let admitter = admission.and_then(|admission| state.nodes().get(&admission.admitted_by));
+    admitter.is_none_or(|node| {
+        vector.last_sequence(node.writer) >= state.version_vector().last_sequence(node.writer)
+    })
 }
 
 /// Reconnects through the member at an address, which this node need not know. Returns once the state and the key are on
@@ -77,7 +115,11 @@ pub(super) async fn by_token(
     let preamble = Preamble { purpose: Purpose::Reconnect, credential };
     let connected = stream::connect(address, preamble, &key, admin.identity(), None).await;
     let (stream, peer) = connected.map_err(|error| error.to_string())?;
-    let offer = request_state(stream, &Standing::default()).await?;
+    let offer = match request_state(stream, &Standing::default()).await? {
+        Answer::Offer(offer) => Some(offer),
+        Answer::NotLockedOut => None,
+        Answer::NoMember(_) => return Err(REMOVED.to_owned()),
+    };
     let epoch = offer.as_ref().map(|offer| offer.epoch);
     if let Some(offer) = offer {
         offer.accept(admin, peer.id).await;
@@ -110,11 +152,8 @@ impl Offer {
     }
 }
 
-/// Asks the other member for its state. `None` if this node is not locked out.
-async fn request_state(
-    mut stream: SecureStream,
-    standing: &Standing,
-) -> Result<Option<Offer>, String> {
+/// Asks the other member for its state.
+async fn request_state(mut stream: SecureStream, standing: &Standing) -> Result<Answer, String> {
     let request = ReconnectRequest {
         version_vector: encode_vector(&standing.version_vector)
             .map_err(|error| error.to_string())?,
@@ -123,14 +162,18 @@ async fn request_state(
     };
     send(&mut stream, &request).await?;
     let (epoch, last_datagram) = match receive(&mut stream).await? {
-        ReconnectResponse::NotLockedOut => return Ok(None),
+        ReconnectResponse::NotLockedOut => return Ok(Answer::NotLockedOut),
+        ReconnectResponse::NoMember { version_vector } => {
+            let vector = decode_vector(&version_vector).map_err(|error| error.to_string())?;
+            return Ok(Answer::NoMember(vector));
+        }
         ReconnectResponse::Refused(why) => return Err(why),
         ReconnectResponse::Accepted { epoch, last_datagram } => (Epoch(epoch), last_datagram),
     };
     let whole_state = timeout(TRANSFER_TIMEOUT, receive_whole_state(&mut stream)).await;
     let whole_state =
         whole_state.map_err(|_| "the cluster state took too long to arrive; try again")??;
-    Ok(Some(Offer { epoch, last_datagram, whole_state }))
+    Ok(Answer::Offer(Box::new(Offer { epoch, last_datagram, whole_state })))
 }
 
 async fn receive_whole_state(stream: &mut SecureStream) -> Result<WholeState, String> {
@@ -191,10 +234,12 @@ async fn prepare(
     }
     let view = admin.view();
     let Some(record) = view.state.joined_node(peer) else {
-        return Err(
-            "this node was removed from the cluster; run `fizz leave --force`, and join again"
-                .to_owned(),
-        );
+        if !preamble.reconnects_by_own_key() {
+            return Err(REMOVED.to_owned());
+        }
+        let vector = encode_vector(view.state.version_vector());
+        let version_vector = vector.map_err(|error| error.to_string())?;
+        return Ok(ReconnectResponse::NoMember { version_vector });
     };
     if view.alive_peers().contains(&peer) {
         return Err(format!("node `{}` is already in the cluster, and is connected", record.name));
