@@ -38,6 +38,9 @@ pub fn run() -> ExitCode {
     if let Some(code) = daemon::run_loader(std::env::args_os().skip(1)) {
         return code;
     }
+    if let Some(code) = daemon::run_fence(std::env::args_os().skip(1)) {
+        return code;
+    }
     match cli::invoke::<DaemonArgs>(std::env::args_os(), daemon::doctor::examine_without_daemon) {
         MainAction::Done(code) => code,
         MainAction::Daemon(args) => daemon::run(&args),

@@ -63,6 +63,8 @@ mod time_passes;
 mod regressions;
 #[path = "sim/replica_data.rs"]
 mod replica_data;
+#[path = "sim/runs_once.rs"]
+mod runs_once;
 #[path = "sim/runtime.rs"]
 mod runtime;
 #[path = "sim/scenario.rs"]
@@ -337,6 +339,24 @@ fn what_has_ended_runs_again_only_on_a_command() {
     assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
     if must_cover_all_faults(&seeds, ENDED_SEEDS) {
         assert_eq!(counters.missing(ended::REQUIRED), Vec::<&str>::new(), "these never happened");
+    }
+}
+
+/// The seeds of a short run of the scenario with services that must not run twice.
+const ONCE_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 6, 7];
+
+#[test]
+fn what_may_be_harmful_twice_runs_once() {
+    let seeds = seeds("FIZZ_SIM_ONCE_SEEDS", ONCE_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) = run_seeds(&seeds, log, "harmful_twice", |seed, log| {
+        let machines = 2 + Random::new(!seed).below(4);
+        run_scenario(machines, seed, log, Simulation::run_services_that_run_once)
+    });
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, ONCE_SEEDS) {
+        let missing = counters.missing(runs_once::REQUIRED);
+        assert_eq!(missing, Vec::<&str>::new(), "these never happened");
     }
 }
 

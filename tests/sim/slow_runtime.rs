@@ -233,6 +233,7 @@ impl Simulation {
                 );
             }
             self.record_start(index, container);
+            self.check_single_run(index, container);
             self.write_to_volumes();
         }
         self.report_result(index, run_id, container, None);

@@ -51,6 +51,8 @@ pub struct DeployOptions {
     /// Take over the data of the project's Docker Compose containers. The caller must set those containers aside
     /// between [`prepare`] and [`submit`].
     pub adopt: bool,
+    /// Deploy even if the node reaches fewer than half of the nodes.
+    pub force: bool,
     /// When images are pulled and built.
     pub images: ImageOptions,
 }
@@ -75,6 +77,7 @@ impl DeployOptions {
             timeout_ms: self.timeout_ms,
             renew_anon_volumes: self.renew_anon_volumes,
             adopt: self.adopt,
+            force: self.force,
             ..Deploy::default()
         }
     }

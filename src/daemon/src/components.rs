@@ -5,7 +5,7 @@ use std::{fs, path::Path, sync::Arc};
 use fizz_api::{self as api, BackupJob, DaemonHandle, EventLog, Metrics, Sealer};
 use fizz_cluster::{access::Authority, state::ClusterState};
 use fizz_io::random;
-use fizz_node::{ClusterConfig, Node, Now};
+use fizz_node::{ClusterConfig, Fence, Node, Now};
 use fizz_registry::NodeImages;
 use fizz_storage::VolumeStore;
 use tokio::{
@@ -22,7 +22,7 @@ use crate::{
     config::Config,
     containers::{
         container_inspector::ContainerInspector, container_runtime::runtime, executor::Executor,
-        oci_hook::OciHookServer, prober::Prober, pull_times::PullTimes,
+        fence, oci_hook::OciHookServer, prober::Prober, pull_times::PullTimes,
     },
     data::{data_watcher::DataWatcher, volume_backups},
     doctor::Doctor,
@@ -85,6 +85,7 @@ pub(super) async fn assemble(
     let alerts = Arc::new(AlertManager::new(&services, alert_memory));
     let certificates = Arc::new(CertificateStore::new(&services));
     let executor = Executor::new(&services, tasks);
+    let (fence_sender, fence) = watch::channel(Fence::Unchanged);
     let event_loop = EventLoop {
         node,
         name: config.node.name.clone(),
@@ -93,6 +94,7 @@ pub(super) async fn assemble(
         executor: executor.clone(),
         prober: Prober::new(&services, tasks),
         view: view_sender,
+        fence: fence_sender,
         log: Arc::clone(log),
         metrics: Arc::clone(metrics),
         clock,
@@ -111,6 +113,7 @@ pub(super) async fn assemble(
         http_loop,
         gateway,
         members,
+        fence,
     };
     Ok((event_loop, services, background))
 }
@@ -265,6 +268,7 @@ fn create_node(
         state.with_encoding_version_max(encoding_version_max),
         random::number(),
     )
+    .with_fenced_containers(fence::killed_containers(&config.run_dir))
     .with_proven_time(timekeeping::load(&config.data_dir, now));
     if has_rebooted(config) {
         node = node.after_reboot();

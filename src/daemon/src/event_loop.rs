@@ -75,6 +75,8 @@ pub(super) struct EventLoop {
     pub(super) prober: Prober,
     /// Publishes snapshots of the node.
     pub(super) view: watch::Sender<Arc<NodeView>>,
+    /// Publishes when the node's singletons must be killed.
+    pub(super) fence: watch::Sender<fizz_node::Fence>,
     /// The events for the API's clients.
     pub(super) log: Arc<EventLog>,
     /// The daemon's metrics.
@@ -361,6 +363,9 @@ impl EventLoop {
             if self.clock.now().monotonic - start >= STEP_TIME_MAX {
                 break;
             }
+        }
+        if *self.fence.borrow() != *self.node.fence() {
+            self.fence.send_replace(self.node.fence().clone());
         }
         self.metrics.record_loop_iteration((event_count - batch.len()) as u64);
         let mut actions = match views.next(update, start) {

@@ -69,6 +69,7 @@ use clock::Clock;
 use components::assemble;
 use config::Config;
 use containers::container_runtime::runtime;
+pub use containers::fence::run_fence;
 pub use containers::{oci_hook::run_oci_hook, pull_times};
 pub use data::volume_pass;
 pub use delivery::run_loader;

@@ -31,6 +31,7 @@ mod membership;
 mod nature;
 mod notices;
 mod notifications;
+mod overlap;
 mod placement;
 mod preflight;
 mod projects;
@@ -58,7 +59,7 @@ pub use certificates::{
     needs::{CertificateSource, HttpsHost, Issuer, ORDER_TIME_MAX},
     requests::CERTIFICATES,
 };
-pub use cluster::{ClusterConfig, MeshConfig, keys::is_cluster_key_replicated};
+pub use cluster::{ClusterConfig, MeshConfig, keys::is_cluster_key_replicated, quorum::Fence};
 pub use cluster_images::{
     CLUSTER_IMAGES, images_to_replicate, retained_images, retained_templates,
 };
@@ -138,7 +139,7 @@ use fizz_cluster::{
     gossip::Input,
     state::{ClusterState, NodeRecord, Outage},
 };
-use fizz_model::{MonotonicTime, NodeId, ProjectName, ProvenTime, ServiceKey};
+use fizz_model::{MonotonicTime, NodeId, ProjectName, ProvenTime, RuntimeId, ServiceKey};
 
 use agent::{
     ContainerAgent,
@@ -191,6 +192,19 @@ impl Node {
         self.agent.note_outage(Outage::Machine);
         self.spreader.note_reboot();
         self
+    }
+
+    /// Tells the node which containers its [`Fence`] has killed since the daemon last ran.
+    #[must_use]
+    pub fn with_fenced_containers(mut self, containers: Vec<RuntimeId>) -> Self {
+        self.agent.note_fenced(containers);
+        self
+    }
+
+    /// When this node's singletons must be killed, if the node does not say otherwise before.
+    #[must_use]
+    pub fn fence(&self) -> &Fence {
+        self.agent.fence()
     }
 
     /// Tells the node which time was proven when the daemon last ran. Otherwise it believes its clock at first.
@@ -291,6 +305,7 @@ impl Node {
             }
             Event::RuntimeFound(version) => store.host.runtime.found(&version),
             Event::ContainersListed(list, image_health_checks) => {
+                agent.withdraw_fenced(store, &list, now);
                 agent.containers_listed(store, list, &image_health_checks, now)
             }
             // The volumes, images, devices and taken ports of this machine.

@@ -5,11 +5,13 @@
 
 use fizz_model::{
     ServiceKey, TemplateHash,
-    spec::{DeployMode, HealthTest, MountKind, RestartCondition, ServiceSpec},
+    spec::{DeployMode, MountKind, RestartCondition, ServiceSpec},
 };
 
 use crate::{
     data::{anonymous::anonymous_volumes, writers::accesses},
+    overlap::Overlap,
+    projects::clients::declares_port,
     store::Store,
 };
 
@@ -24,6 +26,8 @@ pub(crate) struct Nature {
     is_interchangeable: bool,
     /// Whether its file says after how many failed health checks a container is replaced.
     has_failure_limit: bool,
+    /// Whether two containers of a replica may run at once. The current version decides that for all of them.
+    overlap: Overlap,
 }
 
 impl Nature {
@@ -49,6 +53,7 @@ impl Nature {
             ends: ends(spec, store.projects.is_awaited_to_complete(key)),
             is_interchangeable: !is_job && (has_peers || declares_port(spec)),
             has_failure_limit: spec.x_fizz.failed_after.is_some(),
+            overlap: Overlap::of(store, key),
         })
     }
 
@@ -75,7 +80,7 @@ impl Nature {
         } else {
             "It is meant to keep running. If it is meant to end, set `x-fizz.job`."
         };
-        vec![data.to_owned(), health.to_owned(), end.to_owned()]
+        vec![data.to_owned(), health.to_owned(), end.to_owned(), self.overlap.describe()]
     }
 }
 
@@ -95,13 +100,4 @@ fn writes_unnamed_volumes(spec: &ServiceSpec) -> bool {
     });
     let has_borrowed = spec.container.volumes_sources().any(|source| !source.is_read_only());
     has_anonymous || (has_borrowed && !spec.x_fizz.disposable)
-}
-
-/// Whether its file names a port on which it serves.
-fn declares_port(spec: &ServiceSpec) -> bool {
-    let test = spec.container.health.as_ref().and_then(|health| health.test.as_ref());
-    !spec.container.ports.is_empty()
-        || !spec.container.expose.is_empty()
-        || spec.x_fizz.is_routed()
-        || matches!(test, Some(HealthTest::Http(_) | HealthTest::Tcp(_)))
 }

@@ -71,6 +71,8 @@ pub struct DeploymentPlan {
     pub overlay: bool,
     /// The services that can run only on one node.
     pub node_bound_services: Vec<NodeBoundService>,
+    /// The new services that never run twice although their file does not say so. Only a cluster has any.
+    pub runs_once: Vec<ServiceName>,
     /// What happens to data.
     pub data: Vec<DataChange>,
     /// The errors that prevent the deployment, if it is a dry run.

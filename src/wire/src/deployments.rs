@@ -130,6 +130,9 @@ pub struct Deploy {
     /// have been set aside.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt: bool,
+    /// Deploy even if this node reaches fewer than half of the nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// What a deployment changes.
@@ -153,6 +156,9 @@ pub struct Plan {
     /// Services that can run on one node only, because of their data or image.
     #[serde(default)]
     pub tied: Vec<TiedService>,
+    /// The new services that never run twice, although they do not set `x-fizz.partition`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub runs_once: Vec<String>,
     /// In a dry run: the errors that prevent the deployment. If there are any, `fizz up` starts nothing.
     #[serde(default)]
     pub errors: Vec<PlanError>,

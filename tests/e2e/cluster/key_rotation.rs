@@ -1,6 +1,6 @@
 //! Rotations of the cluster's key that no user asks for.
 
-use super::nodes::Nodes;
+use super::{nodes::Nodes, wait_until_standalone};
 
 #[test]
 fn a_key_that_a_removed_node_got_in_a_partition_is_rotated() {
@@ -16,8 +16,7 @@ fn a_key_that_a_removed_node_got_in_a_partition_is_rotated() {
     }
     nodes.lab("heal", &[]);
     nodes.wait_until("the members have a key that c lacks", || {
-        key_epoch("c") < key_epoch("a")
-            && key_epoch("a") == key_epoch("b")
-            && Some(first + 2) < key_epoch("a")
+        key_epoch("a") == key_epoch("b") && Some(first + 2) < key_epoch("a")
     });
+    wait_until_standalone(&nodes, "c");
 }

@@ -22,6 +22,7 @@ mod pinned_images;
 mod reboot;
 mod replicas;
 mod returning;
+mod runs_once;
 mod scrapes;
 mod secret_variables;
 mod terminals;
@@ -56,6 +57,14 @@ impl Drop for TempFile {
     fn drop(&mut self) {
         drop(fs::remove_file(&self.0));
     }
+}
+
+/// Waits until a node has learned of its removal. Its daemon restarts then.
+fn wait_until_standalone(nodes: &Nodes, node: &str) {
+    nodes.wait_until("the removed node has left the cluster", || {
+        let output = nodes.fizz(node, &["token", "create", "--ttl", "1s"]).output().unwrap();
+        String::from_utf8_lossy(&output.stderr).contains("not in a cluster")
+    });
 }
 
 #[test]
@@ -224,7 +233,7 @@ fn a_node_leaves_a_dead_one_is_removed_and_both_can_rejoin() {
     nodes.wait_until("node a has it, too", || epoch("a") == Some(2));
 
     nodes.lab("start", &["c"]);
-    nodes.run("c", &["leave", "--force"]);
+    wait_until_standalone(&nodes, "c");
     nodes.run("c", &["join", &address, "--token", &create_token()]);
     for node in ["a", "b", "c"] {
         nodes.wait_for_members(node, &THREE_ALIVE);

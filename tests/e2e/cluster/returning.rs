@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use fizz_cluster::gossip::Token;
 
-use super::{THREE_ALIVE, machines::copy_directory, nodes::Nodes};
+use super::{THREE_ALIVE, machines::copy_directory, nodes::Nodes, wait_until_standalone};
 
 fn key_epoch(nodes: &Nodes, node: &str) -> u64 {
     nodes.run_json(node, &["cluster", "status"])["key_epoch"].as_u64().unwrap()
@@ -108,19 +108,30 @@ fn a_token_brings_back_a_node_whose_peers_were_all_replaced() {
 }
 
 #[test]
-fn a_removed_node_gets_neither_the_state_nor_a_key() {
-    let nodes = Nodes::cluster(3, "none");
+fn a_removed_node_gets_neither_the_state_nor_a_key_and_is_told_to_leave() {
+    let nodes = Nodes::standalone(3);
+    nodes.run("a", &["init"]);
+    let token = || nodes.run("a", &["token", "create"]);
+    nodes.run("c", &["join", &nodes.ip("a"), "--token", &token()]);
+    nodes.wait_for_members("a", &[("a", "alive"), ("c", "alive")]);
     let epoch = key_epoch(&nodes, "c");
     nodes.lab("kill", &["c"]);
+    nodes.run("b", &["join", &nodes.ip("a"), "--token", &token()]);
     nodes.run("a", &["node", "rm", "--force", "c"]);
     create_secret(&nodes, "a", "new");
     outdate_key(&nodes, &["a", "b"]);
+
+    // It reaches only b, which it does not know.
+    nodes.shell("a", &format!("nft 'table inet away {{ chain in {{ type filter hook input priority 0; ip saddr {} drop; }}; }}'", nodes.ip("c")));
     nodes.lab("start", &["c"]);
     wait_until_alone(&nodes, "c");
-    let token = nodes.run("a", &["token", "create"]);
-    let error = nodes.expect_error("c", &["join", &nodes.ip("a"), "--token", &token]);
+    let error = nodes.expect_error("c", &["join", &nodes.ip("b"), "--token", &token()]);
     assert!(error.contains("this node was removed from the cluster"), "{error}");
     assert_eq!((key_epoch(&nodes, "c"), secrets(&nodes, "c")), (epoch, String::new()));
+
+    nodes.shell("a", "nft delete table inet away");
+    wait_until_standalone(&nodes, "c");
+    assert_eq!(secrets(&nodes, "c"), "");
 }
 
 #[test]

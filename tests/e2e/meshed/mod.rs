@@ -90,9 +90,13 @@ fn cluster(count: u8, engine: EngineKind) -> Nodes {
 
 /// Deploys a Compose file from a node, and waits until the project is ready.
 fn deploy(nodes: &Nodes, node: &str, compose: &str) {
+    deploy_with(nodes, node, compose, &[]);
+}
+
+fn deploy_with(nodes: &Nodes, node: &str, compose: &str, options: &[&str]) {
     let file = TempFile::new(&format!("{}.yaml", nodes.name));
     fs::write(&file.0, compose).unwrap();
-    nodes.run(node, &["-f", &file.0, "up", "-d", "--wait"]);
+    nodes.run(node, &[&["-f", &file.0, "up", "-d", "--wait"], options].concat());
 }
 
 fn expect_names_and_ports_across_nodes(engine: EngineKind) {

@@ -26,6 +26,7 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
             .into_iter()
             .flat_map(|node| tied_services(view, node))
             .collect(),
+        runs_once: planned.runs_once.iter().map(ToString::to_string).collect(),
         errors: planned.errors.into_iter().map(plan_error).collect(),
         unplaced: planned.unplaced.into_iter().map(plan_error).collect(),
         warnings: planned.warnings.into_iter().map(plan_error).collect(),

@@ -52,6 +52,9 @@ pub(super) async fn deploy(
     extract::Json(deploy): extract::Json<wire::Deploy>,
 ) -> ApiResult<Response> {
     let dry_run = deploy.dry_run;
+    if !dry_run && !deploy.force {
+        app.backend.view().refuse_in_minority().map_err(ApiError::Refused)?;
+    }
     let deployed = deploy::deploy(&app, trust, deploy).await?;
     Ok(if dry_run {
         Json(deployed.plan).into_response()

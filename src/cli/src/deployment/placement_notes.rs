@@ -1,4 +1,4 @@
-//! Notes about services that can run on only one node, because of their data or their image.
+//! Notes about services that can run on only one node, because of their data or their image, or that must not run twice.
 //!
 //! The notes are printed with a plan, which lists these services as `tied` to their node. A tied service has the
 //! `paths` of its data there, or no paths if its image is the reason.
@@ -13,7 +13,22 @@ const NAMES_MAX: usize = 4;
 /// The notes about a plan: one line for each node and reason.
 #[must_use]
 pub(crate) fn lines(plan: &Plan) -> Vec<String> {
-    lines_with_paths(plan, |path| Path::new(path).exists())
+    let mut lines = lines_with_paths(plan, |path| Path::new(path).exists());
+    lines.extend(runs_once_note(plan));
+    lines
+}
+
+/// The note about the services that wait rather than run on two nodes.
+fn runs_once_note(plan: &Plan) -> Option<String> {
+    let run = match plan.runs_once.len() {
+        0 => return None,
+        1 => "runs",
+        _ => "run",
+    };
+    let names = name_list(plan.runs_once.iter().map(String::as_str));
+    Some(format!(
+        "  {names} never {run} twice, even if a node fails; `x-fizz.partition: available` allows that"
+    ))
 }
 
 /// The notes about a plan, where `exists_here` tells whether a path exists on this machine.
@@ -112,6 +127,13 @@ mod tests {
               used"
             ]
         );
+    }
+
+    #[test]
+    fn services_that_run_once_share_a_line() {
+        let plan = Plan { runs_once: vec!["migrate".into(), "worker".into()], ..Plan::default() };
+        let expected = "  migrate and worker never run twice, even if a node fails; `x-fizz.partition: available` allows that";
+        assert_eq!(lines(&plan), [expected]);
     }
 
     #[test]

@@ -27,8 +27,11 @@ use crate::{
     projects::force::Force,
 };
 
+const FORCE_HELP: &str = "Don't wait for missing members of groups (x-fizz.group), and deploy even if most nodes are dead";
+
 /// `fizz up`.
 #[derive(Args, Debug)]
+#[command(mut_arg("force", |arg| arg.help(FORCE_HELP)))]
 pub(crate) struct UpArgs {
     /// Services; all by default
     pub(crate) services: Vec<String>,
@@ -226,6 +229,7 @@ fn up_options(project: &Project, args: &UpArgs) -> Result<DeployOptions, CliErro
         timeout_ms: args.timeout.map(|number| number.saturating_mul(1000)),
         renew_anon_volumes: args.renew_anon_volumes,
         adopt: args.adopt,
+        force: args.force.is_set(),
         ..options
     })
 }

@@ -19,6 +19,7 @@ use crate::{
     containers::{
         bridged_hosts::BridgedHosts,
         executor::{Executor, ImageAudit},
+        fence,
         former_primaries::FormerPrimaries,
         monitors::Monitors,
         observer::Observer,
@@ -73,6 +74,7 @@ pub(super) struct Background {
     pub(super) http_loop: HttpLoop,
     pub(super) gateway: GatewayLoop,
     pub(super) members: Option<MemberListener>,
+    pub(super) fence: watch::Receiver<fizz_node::Fence>,
 }
 
 impl Background {
@@ -112,6 +114,7 @@ impl Background {
         if let Some(members) = self.members {
             run.server("members", members.run(stream_sender, tasks.clone()));
         }
+        run.server("fence", fence::renew(config.run_dir.clone(), self.fence, services.clock));
         let addresses = Arc::new(FloatingAddresses::new(services));
         run.duty("floating addresses", Arc::clone(&addresses));
         run.task("disks", SHORT, |it| disks::DiskWatcher::new(services).run(measured_disks, it));

@@ -9,6 +9,7 @@ pub(crate) mod counters;
 mod creations;
 pub(crate) mod devices;
 pub(crate) mod executor;
+pub(crate) mod fence;
 pub(crate) mod file_servers;
 pub(crate) mod former_primaries;
 pub(crate) mod leftovers;

@@ -11,8 +11,8 @@ use fizz_reconcile::Plan;
 use super::{
     ContainerAgent, bootstrap_gate, dependency_gate,
     hold::{Hold, Scope},
-    ipv6_gate, migration_gate, partition_gate, reboot_gate, undo_gate, update_gate, volume_gate,
-    writer_gate,
+    ipv6_gate, migration_gate, partition_gate, reboot_gate, takeover_gate, undo_gate, update_gate,
+    volume_gate, writer_gate,
 };
 use crate::{Now, store::Store};
 
@@ -48,6 +48,9 @@ impl ContainerAgent {
         plan: &mut Plan,
         now: Now,
     ) -> Vec<Hold> {
+        // It notes which containers the other nodes have confirmed, and asks them.
+        let second_runs = self.second_runs(store, (project, services), plan, now);
+
         let local = &self.containers;
         let mut applied = vec![];
         let mut apply = |store: &Store, holds: Vec<Hold>, plan: &mut Plan| {
@@ -56,6 +59,12 @@ impl ContainerAgent {
                 applied.push(hold);
             }
         };
+        apply(store, second_runs, plan);
+        if !self.majority.has_seen_majority() {
+            let holds = takeover_gate::takeovers(&Scope { store, project, services, local, now });
+            apply(store, holds, plan);
+        }
+
         // Before the gates that stop containers, as it must not delay their stops.
         let scope = Scope { store, project, services, local, now };
         let holds = ipv6_gate::last_ipv6_replicas(&scope, plan);

@@ -63,6 +63,24 @@ pub enum RuntimeRequest {
     FailedStart,
 }
 
+/// How far a container of this node is with its [claim](super::claims).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Claim {
+    /// It takes the place of a container that was created at this time, and that all members know about.
+    Inherited(WallTime),
+    Open(OpenClaim),
+    Confirmed,
+}
+
+/// A claim that not enough members are known to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct OpenClaim {
+    pub(super) since: MonotonicTime,
+    /// When the record had been broadcast. Only acks of later pings count.
+    pub(super) broadcast_at: Option<MonotonicTime>,
+    pub(super) next_ping: MonotonicTime,
+}
+
 /// The in-memory state of a container of this node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LocalContainer {
@@ -129,8 +147,10 @@ pub(super) struct LocalContainer {
     pub(super) waits_for_attach: bool,
     /// For a singleton: whether this node has held the quorum without a gap since the container last ran.
     pub(super) has_kept_quorum: bool,
-    /// For a singleton: when this node lost the quorum, so that the container must stop.
+    /// For a singleton or a worker: when this node lost its lease, so that the container must stop.
     pub(super) lease_lost_at: Option<MonotonicTime>,
+    /// For a replica that must not run twice: whether the other nodes know about this container.
+    pub(super) claim: Option<Claim>,
 }
 
 impl LocalContainer {

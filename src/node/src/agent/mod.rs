@@ -7,10 +7,12 @@ pub(super) mod addresses;
 mod apply_steps;
 mod batch;
 mod bootstrap_gate;
+mod claims;
 mod container_links;
 mod container_removal;
 mod crash_loops;
 mod dependency_gate;
+mod fence;
 mod gates;
 mod group_gate;
 mod group_memory;
@@ -22,10 +24,13 @@ mod ipv6_gate;
 mod job;
 mod local_container;
 mod local_containers;
+mod majority;
+mod members;
 mod migration_gate;
 mod missing_containers;
 mod network_connection;
 mod observation;
+mod once_gate;
 mod one_off;
 mod operations;
 mod outside_stops;
@@ -38,9 +43,11 @@ mod reconciliation;
 mod records;
 mod restored_migrations;
 mod retirement;
+mod rivals;
 mod runtime_outage;
 mod single_replicas;
 mod singleton;
+mod takeover_gate;
 mod teardown;
 mod undo_gate;
 mod update_gate;
@@ -53,12 +60,17 @@ pub use local_container::RuntimeRequest;
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::Outage;
-use fizz_model::{ContainerId, MonotonicTime, WallTime};
+use fizz_model::{ContainerId, MonotonicTime, RuntimeId, WallTime};
 
-use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
+use super::{
+    Activity, CheckResult, Event, Now, Request,
+    cluster::quorum::{Fence, Quorum},
+    store::Store,
+};
 use crash_loops::CrashLoops;
 use group_memory::GroupGate;
 use local_containers::LocalContainers;
+use majority::MajorityWatch;
 use teardown::Teardowns;
 
 /// The controller of this node's containers. Its state is not stored, as the runtime reports it again after a restart.
@@ -70,6 +82,10 @@ pub(super) struct ContainerAgent {
     crash_loops: CrashLoops,
     /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons.
     quorum: Quorum,
+    majority: MajorityWatch,
+    fence: Fence,
+    /// The containers that the fence has killed before this daemon started.
+    fenced: Vec<RuntimeId>,
     /// Why containers may have ended without this node seeing it.
     outage: Option<Outage>,
 }
@@ -86,6 +102,7 @@ impl ContainerAgent {
     pub(super) fn next_wake(&self, store: &Store) -> Option<MonotonicTime> {
         let timers = [
             self.quorum.due(),
+            self.majority.due(),
             self.containers.due(),
             self.teardowns.due(),
             store.runtime_failover_at(),
@@ -97,6 +114,7 @@ impl ContainerAgent {
     /// Handles the timers that are due, and enqueues their projects.
     pub(super) fn handle_timers(&mut self, store: &mut Store, now: Now) {
         self.check_quorum(store, now);
+        self.watch_majority(store, now);
         // Other members would take them for healthy for as long as the runtime needs to start.
         if store.cluster.is_joined() {
             self.end_containers_of_previous_boot(store, now);

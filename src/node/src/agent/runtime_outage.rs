@@ -10,12 +10,12 @@ use super::{
     ContainerAgent,
     interruptions::{is_interrupted, start_again_later},
 };
-use crate::{EventSubject, Now, RuntimeStatus, store::Store};
+use crate::{EventSubject, Now, RuntimeStatus, overlap::Overlap, store::Store};
 
 impl ContainerAgent {
     /// After a timeout, marks this node as without a runtime and its containers as failed, so that they fail over to
     /// other nodes. Containers that still run are removed once the runtime answers again. Containers that only this
-    /// node may run are not affected, and neither are singletons.
+    /// node may run are not affected, and neither are those that must not run twice.
     pub(crate) fn fail_over_on_runtime_outage(&mut self, store: &mut Store, now: Now) {
         let RuntimeStatus::Down(reason) = store.host.runtime.status() else { return };
         if store.runtime_failover_at().is_none_or(|deadline| deadline > now.monotonic) {
@@ -60,7 +60,7 @@ impl ContainerAgent {
 }
 
 /// Whether another node may take over a container's replica: its data is not on this node, and the service is
-/// neither global nor a singleton. Nor is it a migration of any version, which may still run, or complete unseen.
+/// not global and may run twice. Nor is it a migration of any version, which may still run, or complete unseen.
 fn may_fail_over(store: &Store, container: &ContainerRecord) -> bool {
     let key = &container.service;
     let rules = store.projects.rules_of(key);
@@ -75,5 +75,6 @@ fn may_fail_over(store: &Store, container: &ContainerRecord) -> bool {
     let is_global =
         store.projects.spec_of(key).is_none_or(|service| service.deploy.mode.is_global());
     let is_migration = store.projects.is_migration(&store.state, container);
-    !has_local_data && !is_global && !is_migration && !store.projects.is_singleton(key)
+    let runs_once = store.projects.is_singleton(key) || Overlap::of(store, key).is_gated();
+    !has_local_data && !is_global && !is_migration && !runs_once
 }

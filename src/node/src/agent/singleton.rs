@@ -1,7 +1,7 @@
 //! Singletons: services that must never run twice.
 //!
 //! Three rules ensure this. A node runs a singleton's container only while it is certainly part of a quorum (see
-//! [`quorum`]), and stops it otherwise. An ack of a ping proves the quorum for the time of a [`LEASE`]. A container on
+//! [`quorum`](crate::cluster::quorum)), and stops it otherwise. An ack of a ping proves the quorum for the time of a [`LEASE`]. A container on
 //! a new node starts only after every disconnected node has had time to notice its lost quorum and stop the old
 //! container. Between connected nodes, the old container stops before the new one starts.
 //!
@@ -9,23 +9,30 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::gossip::Input;
 use fizz_model::{ContainerId, Millis, NodeId, NodeState, ProjectName, ServiceKey};
 use fizz_reconcile::SingletonGate;
 
-use super::{ContainerAgent, local_container::Operation, volume_gate::has_moved_here};
+use super::{
+    ContainerAgent,
+    local_container::Operation,
+    majority::own_workers,
+    members::{other_members, ping_for_quorum},
+    volume_gate::has_moved_here,
+};
 use crate::{
     Effect, EventSubject, Now,
     cluster::quorum::{
-        self, FAILOVER_DELAY, GOSSIP_PROPAGATION_TIME, LEASE, PROBE_INTERVAL, QuorumChange,
+        FAILOVER_DELAY, Fence, GOSSIP_PROPAGATION_TIME, LEASE, PROBE_INTERVAL, QuorumChange,
         STOP_GRACE,
     },
     data::volumes::standby_specs::takes_part_in_volume_failover,
+    overlap::Overlap,
     store::Store,
 };
 
 /// The condition that a container waits for on a node that is not part of a quorum.
-const WAITS_FOR_QUORUM: &str = "a majority of the nodes to respond, because it must not run twice";
+pub(super) const WAITS_FOR_QUORUM: &str =
+    "a majority of the nodes to respond, because it must not run twice";
 
 impl ContainerAgent {
     /// Tracks the quorum, sends the pings for it, and stops singletons once it is lost.
@@ -39,6 +46,7 @@ impl ContainerAgent {
         if (singleton_containers.is_empty() && !takes_part_in_volume_failover(store))
             || !store.cluster.is_joined()
         {
+            self.fence = Fence::Off;
             return self.quorum.stop_tracking();
         }
         let others: Vec<NodeId> = other_members(store).collect();
@@ -47,6 +55,7 @@ impl ContainerAgent {
             .filter_map(|id| store.cluster.membership()?.last_acked_ping(*id))
             .collect();
         let change = self.quorum.update(others.len(), &acked_pings, now.monotonic);
+        self.update_fence(store, &singleton_containers);
         let has_quorum = self.quorum.held_since().is_some();
         for id in &singleton_containers {
             let Some(local_container) = self.containers.get_mut(id) else { continue };
@@ -71,35 +80,38 @@ impl ContainerAgent {
             QuorumChange::Gained => notify_quorum(store, "held"),
             QuorumChange::Lost => notify_quorum(store, "lost"),
         }
-        self.ping_for_quorum(store, &others, now);
-        self.stop_singletons_without_quorum(store, singleton_containers, now);
+        if self.quorum.take_due_probe(now.monotonic) {
+            ping_for_quorum(store, &others, now);
+        }
+        let is_lost = self.quorum.is_lost(now.monotonic);
+        self.stop_without_lease(store, &singleton_containers, is_lost, now);
     }
 
-    /// Sends pings to enough nodes for a quorum, if a round of pings is due.
-    fn ping_for_quorum(&mut self, store: &mut Store, others: &[NodeId], now: Now) {
-        if !self.quorum.take_due_probe(now.monotonic) {
-            return;
+    /// Follows the majority, and stops this node's workers once the other nodes could be one.
+    pub(super) fn watch_majority(&mut self, store: &mut Store, now: Now) {
+        let is_lost = self.majority.update(store, now);
+        let mut workers = std::mem::take(&mut self.majority.fenced);
+        if is_lost {
+            workers.extend(own_workers(store));
+            workers.sort_unstable();
+            workers.dedup();
         }
-        let Some(membership) = store.cluster.membership() else { return };
-        let living = others.iter().filter(|node| store.cluster.is_alive(**node));
-        let living = living.map(|node| (*node, membership.last_acked_ping(*node))).collect();
-        let targets = quorum::probe_targets(others.len(), living, now.monotonic);
-        if !targets.is_empty() {
-            store.handle_gossip(Input::ProbeMembers(targets), now);
-        }
+        self.stop_without_lease(store, &workers, is_lost, now);
+        workers.retain(|id| self.containers.get(id).is_some_and(|it| it.lease_lost_at.is_some()));
+        self.majority.fenced = workers;
     }
 
-    /// The conditions for a start of a singleton's containers on this node. `None` if the service is no singleton.
+    /// The conditions for a start of a singleton's containers on this node. `None` if two of its containers may overlap.
     pub(super) fn singleton_gate(
         &self,
         store: &Store,
         key: &ServiceKey,
         now: Now,
     ) -> Option<SingletonGate> {
-        if !store.projects.with_singletons().contains(&key.project)
-            || !store.projects.is_singleton(key)
-        {
-            return None;
+        let overlap = Overlap::of(store, key);
+        if overlap != Overlap::Singleton {
+            // An open gate only lets the old container stop first. `once_gate` has the other conditions.
+            return overlap.stops_first(store.projects.spec_of(key)?).then(SingletonGate::default);
         }
         let Some(started_at) = store.cluster.started_at() else {
             return Some(SingletonGate::default());
@@ -168,19 +180,20 @@ impl ContainerAgent {
         }
     }
 
-    /// Stops the singletons that this node may no longer run. They get only a short grace period, and no hooks run.
-    fn stop_singletons_without_quorum(
+    /// Stops the containers that this node may no longer run, as their lease is or was lost. They get only a short grace period,
+    /// and no hooks run.
+    pub(super) fn stop_without_lease(
         &mut self,
         store: &mut Store,
-        singleton_containers: Vec<ContainerId>,
+        containers: &[ContainerId],
+        is_lost: bool,
         now: Now,
     ) {
         if !store.host.runtime.is_up() {
             return;
         }
-        for id in singleton_containers {
+        for &id in containers {
             let Some(local_container) = self.containers.get_mut(&id) else { continue };
-            let is_lost = self.quorum.is_lost(now.monotonic);
             if is_lost && local_container.alive {
                 local_container.lease_lost_at.get_or_insert(now.monotonic);
             }
@@ -233,11 +246,6 @@ fn singleton_containers<'a>(
     containers
         .filter(|container| store.projects.is_singleton(&container.service))
         .map(|container| container.id)
-}
-
-/// The other nodes that have joined the cluster and not left it, including dead ones.
-fn other_members(store: &Store) -> impl Iterator<Item = NodeId> + '_ {
-    store.state.members().map(|(id, _)| id).filter(|id| *id != store.me)
 }
 
 fn notify_quorum(store: &mut Store, state: &str) {

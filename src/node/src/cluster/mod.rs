@@ -19,7 +19,7 @@ use std::{
 
 use fizz_cluster::{
     gossip::{Epoch, Gossip, Input, Keyring, Output, Packet},
-    state::{ClusterState, Digest, VersionVector, WriterId},
+    state::{Availability, ClusterState, Digest, VersionVector, WriterId},
     swim::{self, Incarnation, Swim},
     topology::AddressLayout,
 };
@@ -27,7 +27,7 @@ use fizz_model::{Millis, MonotonicTime, NodeId, NodeState, Now, PublicKey, WallT
 
 use super::{ClusterView, Effect, Event, Fetch, LastContact, MemberStatus, Refusal};
 use channel::Channel;
-use quorum::GOSSIP_PROPAGATION_TIME;
+use quorum::{FAILOVER_DELAY, GOSSIP_PROPAGATION_TIME};
 use takeover::{Takeover, Verdict};
 
 /// The maximum time that this node waits for the state of a member that was dead and is alive again.
@@ -97,6 +97,8 @@ struct Member {
     /// The members that were dead and are alive again, and until when this node waits for what they have written in the
     /// meantime.
     revived_members: BTreeMap<NodeId, MonotonicTime>,
+    /// When a member was last removed that was neither dead nor drained.
+    last_eviction: Option<MonotonicTime>,
 }
 
 impl Cluster {
@@ -122,6 +124,7 @@ impl Cluster {
             started_at: now.monotonic,
             last_in_sync: now.monotonic,
             revived_members: BTreeMap::new(),
+            last_eviction: None,
         })))
     }
 
@@ -163,6 +166,23 @@ impl Cluster {
     /// Whether a member is alive or only unreachable, as far as this node knows.
     pub(super) fn is_alive(&self, id: NodeId) -> bool {
         matches!(self.node_state(id), Some(NodeState::Alive | NodeState::Unreachable))
+    }
+
+    /// Since when a member is dead, if it is.
+    pub(super) fn dead_since(&self, id: NodeId) -> Option<MonotonicTime> {
+        let membership = self.membership()?;
+        membership.state_since(id).filter(|_| membership.state(id) == Some(NodeState::Dead))
+    }
+
+    /// When another member was last seen to have the same state as this node.
+    pub(super) fn last_in_sync(&self) -> Option<MonotonicTime> {
+        Some(self.0.as_ref()?.last_in_sync)
+    }
+
+    /// Until when a member that was removed while it was alive may still run containers, before it learns of its removal.
+    pub(super) fn eviction_until(&self, now: MonotonicTime) -> Option<MonotonicTime> {
+        let until = self.0.as_ref()?.last_eviction? + FAILOVER_DELAY;
+        (now < until).then_some(until)
     }
 
     /// The index of this node in the *ring*: the list of members that are not dead, sorted by id.
@@ -343,6 +363,11 @@ impl Cluster {
                 && state != NodeState::Left
             {
                 departed.push(id);
+                let is_drained =
+                    record.is_some_and(|it| it.settings.availability == Availability::Draining);
+                if state == NodeState::Alive && !is_drained {
+                    member.last_eviction = Some(now.monotonic);
+                }
             }
         }
         (departed, member.gossip.handle(Input::MembersChanged(nodes), state, now))

@@ -8,7 +8,7 @@
 //!
 //! All durations are the same on every node and cannot be configured, as each node relies on how long the others wait.
 
-use fizz_model::{Millis, MonotonicTime, NodeId};
+use fizz_model::{Millis, MonotonicTime, NodeId, RuntimeId};
 
 /// How long an ack counts, from when its ping was sent.
 pub(crate) const LEASE: Millis = Millis::from_secs(12);
@@ -30,6 +30,10 @@ const MARGIN: Millis = Millis::from_secs(8);
 /// longer than the dead node may need to notice its lost quorum and stop them.
 pub(crate) const FAILOVER_DELAY: Millis = Millis(LEASE.0 + STOP_MAX.0 + MARGIN.0);
 
+/// How long after the end of the lease the fence kills the singletons, if the daemon has not stopped them. A daemon must
+/// restart within the sum of the two.
+pub(crate) const FENCE_DELAY: Millis = Millis::from_secs(14);
+
 /// The time until connected members have received each other's writes. A container's record must be this old before the
 /// container starts, and a node that regains the quorum waits for this time before it starts any.
 pub(crate) const GOSSIP_PROPAGATION_TIME: Millis = Millis::from_secs(3);
@@ -41,9 +45,27 @@ const REMAINING_MIN: Millis = Millis(LEASE.0 / 2);
 // three successive pings may be lost.
 const _: () = {
     assert!(LEASE.0 + STOP_MAX.0 < FAILOVER_DELAY.0);
+    assert!(STOP_MAX.0 < FENCE_DELAY.0 && LEASE.0 + FENCE_DELAY.0 < FAILOVER_DELAY.0);
     assert!(STOP_GRACE.0 + 2 * PROBE_INTERVAL.0 <= STOP_MAX.0);
     assert!(3 * PROBE_INTERVAL.0 <= REMAINING_MIN.0);
 };
+
+/// What the fence of a node is to do.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Fence {
+    /// What the previous daemon has told it, as this one has not heard from a majority yet.
+    #[default]
+    Unchanged,
+    /// Nothing.
+    Off,
+    /// To kill containers at a time.
+    Armed {
+        /// The containers.
+        containers: Vec<RuntimeId>,
+        /// The time.
+        kill_at: MonotonicTime,
+    },
+}
 
 /// Tracks whether this node is part of a quorum, while it has a singleton.
 #[derive(Clone, Debug, Default)]
@@ -129,6 +151,11 @@ impl Quorum {
     /// Since when the node has certainly been part of a quorum, without a gap.
     pub(crate) fn held_since(&self) -> Option<MonotonicTime> {
         self.0.as_ref()?.held_since
+    }
+
+    /// Until when the node is certainly part of a quorum, if it is one now.
+    pub(crate) fn held_until(&self) -> Option<MonotonicTime> {
+        self.0.as_ref().filter(|lease| lease.held_since.is_some()).map(|lease| lease.expires_at)
     }
 
     /// The time until a singleton may start on this node. `None`: the lease must be renewed first.

@@ -1,10 +1,15 @@
 //! The planned change of each service of a deployment, which users can read before they apply it.
 
 use fizz_cluster::state::{ClusterState, DesiredState, ServiceRecord};
-use fizz_model::ServiceKey;
+use fizz_model::{ServiceKey, ServiceName};
 
 use super::{decision::ServiceDecision, init::init_container_of, replace_reasons::replaced_image};
-use crate::{PlannedAction, PlannedService, store::Store};
+use crate::{
+    PlannedAction, PlannedService,
+    overlap::{Deployed, Overlap},
+    projects::{migrations::migrations_of, parsed_project::ParsedProject},
+    store::Store,
+};
 
 /// The planned change of one service. `current` is its current record in the replicated state, and `record` the new
 /// one. Containers are replaced if the hash of the template or the image changes.
@@ -51,6 +56,29 @@ pub(super) fn planned_services(
     let applied = decisions.iter().map(|decision| decision.plan.clone());
     let removed = removed.iter().filter(|service| init_container_of(store, service).is_none());
     applied.chain(removed.map(|key| planned_removal(key, &store.state))).collect()
+}
+
+/// The new services that wait rather than run on two nodes.
+pub(super) fn services_that_run_once(
+    store: &Store,
+    next: &ParsedProject,
+    decisions: &[ServiceDecision],
+) -> Vec<ServiceName> {
+    if store.state.members().nth(1).is_none() {
+        return vec![];
+    }
+    let migrations = migrations_of(&next.spec);
+    let mut services = vec![];
+    for ServiceDecision { plan, record } in decisions {
+        let is_migration = migrations.contains_key(&plan.service);
+        let deployed = Deployed { replicas: record.replicas, is_migration };
+        if plan.action == PlannedAction::Create
+            && Overlap::in_project(store, next, &plan.service, deployed).is_gated()
+        {
+            services.push(plan.service.clone());
+        }
+    }
+    services
 }
 
 fn planned_removal(key: &ServiceKey, state: &ClusterState) -> PlannedService {

@@ -1,6 +1,7 @@
 //! What this node has computed from the deployments: their parsed projects, and their placements from the last
 //! reconcile pass.
 
+pub(super) mod clients;
 pub(super) mod definition;
 mod definition_cache;
 mod disjoint_sets;

@@ -20,6 +20,7 @@ use fizz_reconcile as reconcile;
 use fizz_scheduler::{self as scheduler, PlacementRules, ServiceRelations};
 
 use super::{
+    clients::services_with_clients,
     definition,
     definition_cache::DefinitionCache,
     disjoint_sets::DisjointSets,
@@ -49,6 +50,8 @@ pub(crate) struct ParsedProject {
     local_image_services: Arc<BTreeSet<ServiceName>>,
     /// The services that use a volume with standby copies, or share a node with one that does.
     standby_services: Arc<BTreeSet<ServiceName>>,
+    /// The services that something connects to.
+    served: Arc<BTreeSet<ServiceName>>,
     /// For each service, the services that depend on it.
     dependents: Arc<BTreeMap<ServiceName, Vec<ServiceName>>>,
     /// For each service, the services whose plan reads its containers.
@@ -185,6 +188,7 @@ impl ParsedProject {
             services_by_path: Arc::new(services_by_path(&rules)),
             local_image_services: Arc::new(local_image_services),
             groups: Arc::new(spec.groups()),
+            served: Arc::new(services_with_clients(&spec)),
             dependents: Arc::new(inverse(&spec, reconcile::dependencies_of)),
             readers: Arc::new(inverse(&spec, reconcile::services_needed_to_plan)),
             inputs: ParseInputs::default(),
@@ -226,6 +230,11 @@ impl ParsedProject {
     /// A global service is never one.
     pub(crate) fn is_singleton(&self, service: &ServiceName) -> bool {
         self.rules.get(service).is_some_and(|rules| self.is_singleton_with(service, rules))
+    }
+
+    /// Whether the file shows that something connects to a service.
+    pub(crate) fn has_clients(&self, service: &ServiceName) -> bool {
+        self.served.contains(service)
     }
 
     /// The services that a volume or path ties to its node.

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::state::{Availability, Failures};
-use fizz_model::NodeId;
+use fizz_model::{NodeId, NodeState};
 use fizz_scheduler::score;
 
-use crate::BaseView;
+use crate::{BaseView, Refusal};
 
 impl BaseView {
     /// Whether this node may deploy by itself. Exactly half of the nodes is enough, or a cluster of two could never deploy
@@ -16,6 +16,20 @@ impl BaseView {
         let reachable = members().filter(|id| self.unreachable_state(*id).is_none()).count();
         members().count() <= 2 * reachable
             && self.cluster.as_ref().is_none_or(|cluster| cluster.ready)
+    }
+
+    /// Refuses a user's deployment if most members are dead. They may be deploying, too, and only one version would remain.
+    pub fn refuse_in_minority(&self) -> Result<(), Refusal> {
+        let members = self.state.members().count();
+        let is_dead = |id: NodeId| self.unreachable_state(id) == Some(NodeState::Dead);
+        let living = self.state.members().filter(|(id, _)| !is_dead(*id)).count();
+        if members <= 2 * living {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "this node reaches only {living} of {members} nodes, so its deployment could replace one of the others, or be \
+             lost: deploy on one of them, or run `fizz up --force` if they are off"
+        )))
     }
 
     /// Whether the work for a key is this node's. Nodes without data come first, as a build may use up a machine. Each failure

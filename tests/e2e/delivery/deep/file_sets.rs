@@ -60,7 +60,7 @@ fn large_files_survive_a_prune_a_rollback_and_a_dead_node() {
     shop.repository.link("site/home", "pages/0");
     shop.repository.write("model", vec![1; 5_000_000]);
     shop.repository.commit_compose(&web(
-        "volumes: ['./site:/site:ro', './model:/site/model:ro'], tmpfs: /site/cache",
+        "volumes: ['./site:/site:ro', './model:/site/model:ro'], tmpfs: /site/cache, expose: [80]",
     ));
     let output = shop.add(&[]);
     assert!(!output.contains("warning"), "{output}");

@@ -16,7 +16,7 @@ use crate::{
     harness::EngineKind,
     meshed::{
         capture::{Capture, FrameKind, containing, count_by_kind},
-        deploy, expect_answers,
+        deploy, deploy_with, expect_answers,
         netns_client::NetnsClient,
     },
 };
@@ -186,9 +186,9 @@ fn partition_and_heal(nodes: &Nodes) {
     nodes.wait_for_members("a", &member_states(&["a", "b"]));
     nodes.wait_for_members("e", &member_states(&["c", "d", "e"]));
     // Both sides assign addresses, and change the same project in different ways.
-    deploy(nodes, "b", &compose_file("left", 4));
+    deploy_with(nodes, "b", &compose_file("left", 4), &["--force"]);
     deploy(nodes, "d", &compose_file("right", 6));
-    deploy(nodes, "a", &compose_file("both", 6));
+    deploy_with(nodes, "a", &compose_file("both", 6), &["--force"]);
     sleep(Duration::from_millis(1_100));
     deploy(nodes, "e", &compose_file("both", 7));
     let before = service_containers(nodes, "both-app");

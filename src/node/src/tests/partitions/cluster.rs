@@ -106,8 +106,13 @@ fn record(index: usize) -> NodeRecord {
 impl Cluster {
     /// A cluster of this many nodes.
     pub(super) fn new(nodes: usize) -> Self {
+        Self::on_day(nodes, 0)
+    }
+
+    /// The same, with clocks that show a day after 1970. The slots of scheduled runs need a realistic time.
+    pub(super) fn on_day(nodes: usize, day: u64) -> Self {
         let queue = Queue::starting_at(SECOND);
-        let wall_start_ms = 999_000;
+        let wall_start_ms = 999_000 + day * 24 * 3_600_000;
         let now = queue.clocks(wall_start_ms);
         let id = |index: usize| NodeId((index as u128 + 1) << 96 | 7 << (index * 3));
         let mut states = vec![];

@@ -28,6 +28,7 @@ mod deployments;
 mod devices;
 mod dns_records;
 mod reboots;
+mod runs_once;
 mod sources;
 mod volume_moves;
 mod volume_owners;

@@ -42,7 +42,10 @@ fn replicas_that_a_power_cut_has_piled_up_spread_out_after_five_minutes() {
             cluster.power_off(node);
         }
         cluster.boot(first);
-        cluster.advance(120_000);
+        cluster.advance(20_000);
+        let start = crate::ServiceVerb::Start;
+        cluster.request(first, crate::Request::Services("shop".parse().unwrap(), vec![], start));
+        cluster.advance(100_000);
         assert_eq!(cluster.running(), [first; 3], "{}", cluster.describe());
         for node in (0..3).filter(|node| *node != first) {
             cluster.boot(node);
