@@ -9,6 +9,9 @@ from blog.project import MIGRATIONS as BLOG_MIGRATIONS
 from ha_site import archive_steps, data_steps, failover_steps, proof_steps  # noqa: F401 (fills the table)
 from ha_site import recipe_steps, steps as site_steps  # noqa: F401 (fills the table)
 from ha_site.site import Site
+from ordinary import machine_steps, steps as ordinary_steps  # noqa: F401 (fills the table)
+from ordinary.project import HABITS
+from ordinary.stack import Stack
 from premises import Premises
 from shop import Shop
 from table import TABLES, Table
@@ -38,6 +41,7 @@ SITE_SETUP = {
     "recipe": ("2", "2", "2", "1"),
 }
 BLOG_SETUP = {"disks": ("host",), "migration": BLOG_MIGRATIONS, "start": ("cluster",)}
+ORDINARY_SETUP = {"disks": ("own",), "start": ("cluster",)} | HABITS
 
 
 @dataclass(frozen=True)
@@ -56,4 +60,5 @@ class Application:
 SHOP = Application("shop", Shop, TABLES["shop"], SHOP_SETUP, fault_share=0.3, reports_outages=False)
 SITE = Application("site", Site, TABLES["site"], SITE_SETUP, fault_share=0, reports_outages=True)
 BLOG = Application("blog", Blog, TABLES["blog"], BLOG_SETUP, fault_share=0, reports_outages=False)
-APPLICATIONS = {application.name: application for application in (SHOP, SITE, BLOG)}
+ORDINARY = Application("ordinary", Stack, TABLES["ordinary"], ORDINARY_SETUP, fault_share=0.3, reports_outages=False)
+APPLICATIONS = {application.name: application for application in (SHOP, SITE, BLOG, ORDINARY)}

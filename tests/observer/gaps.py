@@ -27,8 +27,32 @@ BLOG_GAPS = {
     "it needs an application at rest, and deploys no version": "cluster-upgrade idle init preview push-invalid",
     "the arguments and the order of the blog's steps cover it": "failed-update pause-source push-failing rollback-commit",
 }
+ONLY_ON_THE_ORDINARY = {
+    "second-checkout": "it mounts no path in the project's folder that it writes to, so that folder makes no difference",
+    "up-failing": "its steps for rollbacks begin with an update that fails",
+}
+ORDINARY_GAPS = {
+    "it needs a backup, a standby copy, a snapshot or an image update, and the file has no `x-fizz` key to ask for one": """
+        adopt-copy backup backup-target-down change-standby damage-repository damage-rows delete-files image-only-on-owner
+        rebuild remove-earlier-copies remove-standby-copy restore revert rollback-with-data scheduled-backup update-image""",
+    "it needs an HTTP route, and the file has no `x-fizz` key to ask for one": """
+        floating-address power-cut-primary-holder preview""",
+    "it needs the PostgreSQL recipe": """
+        configure damage-archive failing-archive import-database logical-slot mistyped-archive psql rebuild-from-archive
+        refused-restore restore-to-time second-project shrink-and-grow stale-standby test-restore""",
+    "its operator passes no `--yes`": "approve-commit",
+    "the arguments of its other steps cover it": """
+        crash-late crashing-service fail-repeatedly failed-update one-way-partition pause-machine""",
+    "it judges alerts, Git sources, images or versions, which the file's habits do not affect": """
+        deploy-while-stopped forge-down full-data-disk idle pause-source push-invalid push-twice push-unrelated receiver-down
+        rollback-commit scale-on-full-disk set-variable stale-image""",
+    "it could run here, but its function needs the servers and the customer of an `Installation`": """
+        cluster-upgrade down-other-file frozen-disk init long-absence old-snapshot rename-database restart-one
+        restart-rolling small-packets stop-one wrong-clock""",
+    "the ledger can't tell a one-off container from a second replica": "run",
+}
 REASONS = {
-    "shop": ONLY_ON_THE_BLOG | {
+    "shop": ONLY_ON_THE_BLOG | ONLY_ON_THE_ORDINARY | {
         "configure": NO_RECIPE,
         "damage-archive": NO_ARCHIVE,
         "failing-archive": NO_ARCHIVE,
@@ -48,7 +72,7 @@ REASONS = {
         "stale-standby": "the daemons make the standby copy, so only a partition stops it, and that is a step of its own",
         "test-restore": NO_ARCHIVE,
     },
-    "site": ONLY_ON_THE_BLOG | {
+    "site": ONLY_ON_THE_BLOG | ONLY_ON_THE_ORDINARY | {
         "adopt-copy": "it adopts one volume on one node, and the copy of one member is not the database",
         "change-mount": "the recipe fixes the data directory, which its user can't create outside the volume",
         "change-standby": NO_STANDBY_COPY,
@@ -59,7 +83,8 @@ REASONS = {
         "remove-standby-copy": NO_STANDBY_COPY,
         "rename-database": "the clients reach the database by its name, and the recipe's files depend on that name",
     },
-    "blog": {name: reason for reason, names in BLOG_GAPS.items() for name in names.split()},
+    "blog": ONLY_ON_THE_ORDINARY | {name: reason for reason, names in BLOG_GAPS.items() for name in names.split()},
+    "ordinary": {name: reason for reason, names in ORDINARY_GAPS.items() for name in names.split()},
 }
 
 

@@ -25,6 +25,18 @@ RULES = {
     16: "What is named runs",
     17: "A version has evidence",
     18: "The history is for going back",
+    19: "Branches",
+    # The rules for ordinary files.
+    20: "A refusal has a way out",
+    21: "No writer is interrupted",
+    22: "Data is never guessed",
+    23: "Data is remembered",
+    24: "No answer means no",
+    25: "Never two at once",
+    26: "What has ended stays ended",
+    27: "Going back touches no data",
+    28: "Status 0 means that it is so",
+    29: "Names keep working",
 }
 # Beyond this load for each core, deadlines grow with the load, up to a limit.
 USUAL_LOAD = 4

@@ -27,6 +27,7 @@ sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
 from catalogue import APPLICATIONS
 from failure import script, shorten
 from gaps import REASONS, table_errors
+from judge import RULES
 from lab import remove_abandoned_labs
 from outages import format_table
 from plan import Plan, describe_choices, draw_plan, parse_assignments, parse_kind, parse_step
@@ -53,15 +54,15 @@ def parse_arguments() -> argparse.Namespace:
     add("--setup", default="", help="override what the seed draws: 'standby=5m start=cluster'")
     add("--step", action="append", default=[], help="take this step instead of drawing any; can be repeated")
     add("--keep-going", action="store_true", help="after a violation, take the remaining steps in a new lab")
-    add("--ignore", type=int, nargs="+", default=[], choices=range(11, 19), metavar="RULE",
-        help="go on where possible if one of the rules 11 to 18 is broken, to see whether an old release breaks another")
+    add("--ignore", type=int, nargs="+", default=[], choices=range(11, max(RULES) + 1), metavar="RULE",
+        help="go on where possible if one of the rules from 11 on is broken, to see whether an old release breaks another")
     add("--replays", type=int, default=8, help="how many replays may shorten a failure")
     add("--patience", type=float, default=300, metavar="SECONDS", help="the deadline wherever the rules set none")
     add("--logs", type=Path, help="keep all logs in this folder; by default, a temporary one is kept after a failure")
     args = parser.parse_args()
     if args.recipe and not (args.application == "site" and (args.recipe / "compose.yaml").exists()):
         parser.error("--recipe needs `--application site`, and a directory with a compose.yaml")
-    if args.upgrade_from and args.application == "blog":
+    if args.upgrade_from and args.application not in ("shop", "site"):
         parser.error("--upgrade-from needs the shop or the site")
     args.application = APPLICATIONS[args.application]
     if not args.list and not args.fizz:

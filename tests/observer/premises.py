@@ -64,6 +64,9 @@ class Premises(ABC):
     def figures(self) -> Counter:
         """What the summary of the run counts."""
 
+    def end_step(self, is_complete: bool) -> None:
+        """Repairs and judges an application that is no `Installation`. A step is incomplete if a command has failed."""
+
     def conclude(self) -> None:
         """Judges what the last step has left unfinished."""
 

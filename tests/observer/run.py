@@ -178,6 +178,7 @@ def carry_out(shop: Premises, step: Step, seed: int) -> Refused | None:
     if isinstance(shop, Installation):
         recover(shop, is_complete=refusal is None, follows_hints=dice.random() < 0.5)
         audit(shop)
+    shop.end_step(is_complete=refusal is None)
     return refusal
 
 

@@ -43,7 +43,7 @@ class Skipped(Exception):
 
 # One application's column, by the names of the kinds.
 Table = dict[str, Kind]
-TABLES: dict[str, Table] = {"shop": {}, "site": {}, "blog": {}}
+TABLES: dict[str, Table] = {"shop": {}, "site": {}, "blog": {}, "ordinary": {}}
 # The applications whose database runs in the cluster.
 WITH_DATA = ("shop", "site")
 

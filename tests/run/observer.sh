@@ -4,6 +4,7 @@
 OBSERVE=(tests/observer/observe.py target/debug/fizz --replays 2)
 OBSERVE_SITE=("${OBSERVE[@]}" --application site)
 OBSERVE_BLOG=("${OBSERVE[@]}" --application blog)
+OBSERVE_ORDINARY=("${OBSERVE[@]}" --application ordinary)
 PLAIN_SITE=(--setup 'disks=own migration=job snapshot=no backups=manual recipe=2')
 
 # The short seed drains the database's node, cuts the power of its next one, and undoes a failed migration with its data.
@@ -55,6 +56,18 @@ suite_deep_blog() {
     for migration in pre_deploy pre_start dependency; do
         tests "observer with $migration" "${OBSERVE_BLOG[@]}" --seeds $((++seed)) --setup "migration=$migration" --steps 12
     done
+}
+
+suite_deep_ordinary() {
+    local habits='database=path first_start=import migration=yes seed=yes worker=yes uploads=replicas cache=anonymous'
+    habits+=' archive=share site=large backend=api discovery=none secret=external'
+    tests "observer on an ordinary file" "${OBSERVE_ORDINARY[@]}" --seeds 1 --setup "$habits" \
+        --step hung-primary --step second-checkout --step rollback --step 'up-failing service=db' --step pause \
+        --step 'power-cut node=seed length=noticed' --step 'reboot node=cache length=noticed' --step rotate-secret \
+        --step 'restart-program node=archive program=paused-daemon' --step 'partition node=worker' \
+        --step 'up change=slow-schema + partition node=migrate' --step 'stop + partition node=api' \
+        --step 'drain node=worker' --step scale-members --step 'down then=second-checkout' --step replace-node
+    tests "observer on generated files" "${OBSERVE_ORDINARY[@]}" --seeds 2 3 --steps 8
 }
 
 suite_deep_site() {

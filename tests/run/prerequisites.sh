@@ -34,7 +34,7 @@ DEEP_PACKAGES=(
     redis-server:redis-server redis-sentinel:redis-sentinel mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev
     /usr/lib/python3/dist-packages/pip:python3-pip /usr/lib/python3/dist-packages/flask:python3-flask
     /usr/lib/python3/dist-packages/alembic:python3-alembic /usr/lib/python3/dist-packages/psycopg2:python3-psycopg2
-    chromedriver:chromium-driver /usr/lib/python3/dist-packages/selenium:python3-selenium
+    chromedriver:chromium-driver /usr/lib/python3/dist-packages/selenium:python3-selenium sshfs:sshfs
 )
 
 # Where Docker's command line looks for plugins that belong to the whole system.

@@ -15,7 +15,7 @@ SUITES_BESIDE=(
 SUITES_AFTER=(
     engines hook recipes deep-recipes deep-podman deep-containerd deep-debian-13 deep-debian-unstable
     deep-like-buildx deep-like-compose deep-moving-in deep-console
-    deep-blog deep-site deep-site-recovery deep-site-recipe deep-site-archive deep-site-proof deep-upgrade
+    deep-blog deep-ordinary deep-site deep-site-recovery deep-site-recipe deep-site-archive deep-site-proof deep-upgrade
     deep-walkthrough-site deep-walkthrough-postgresql
 )
 
