@@ -47,8 +47,8 @@ cluster:
     accusers: 3
     # How long a node can stay silent before it is marked unreachable, if fewer nodes than that failed to reach it.
     suspicion_timeout: 1200ms
-    # How long a node can be unreachable before it is declared dead and its containers move. Must be longer than
-    # suspicion_timeout.
+    # How long a node can be unreachable before it is declared dead and its stateless servers move. Must be
+    # longer than suspicion_timeout.
     dead_after: 4s
     # How many nodes keep probing an unreachable node and can declare it dead. From 1 to 16.
     watchers: 5
@@ -97,8 +97,8 @@ network:
 
 runtime:
   # The container runtime: `docker` (20.10 or newer), `podman` (4.0 or newer), `containerd` (1.6 or newer), `auto` or
-  # `none`. At startup, `auto` tries Docker, then Podman, and uses containerd if neither is installed. With `none`, the
-  # node runs no containers.
+  # `none`. `auto` keeps the runtime that the node has used. At the first start, it tries Docker, then Podman, and uses
+  # containerd if neither is installed. With `none`, the node runs no containers.
   # --runtime, FIZZ_RUNTIME_KIND
   kind: auto
   # The runtime's socket. Default: the runtime's standard path, /var/run/docker.sock or /run/podman/podman.sock.

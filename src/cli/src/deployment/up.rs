@@ -64,7 +64,7 @@ pub(crate) struct UpArgs {
     /// Recreate anonymous volumes instead of retrieving data from the previous containers
     #[arg(short = 'V', long)]
     pub(crate) renew_anon_volumes: bool,
-    /// Wait for services to be running|healthy. Implies detached mode
+    /// Wait until services are running or healthy, and jobs have completed. Implies detached mode
     #[arg(long)]
     pub(crate) wait: bool,
     /// Maximum duration in seconds to wait for the project to be running|healthy

@@ -35,7 +35,7 @@ use crate::{
 pub(crate) struct StartArgs {
     /// Services to start [default: those of the Compose file whose profiles are active]
     pub(crate) services: Vec<String>,
-    /// Wait for services to be running or healthy
+    /// Wait until services are running or healthy, and jobs have completed
     #[arg(long)]
     pub(crate) wait: bool,
     /// Maximum time in seconds to wait for the project to be running or healthy

@@ -147,7 +147,7 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
 ];
 
 const MAY_STOP_FIRST: &str = "the old container stops first if two can't safely run at once: with a fixed host port (in \
-     the mesh, only with `mode: host`), a `container_name`, a writable local volume, `partition: singleton`, or another \
+     the mesh, only with `mode: host`), a `container_name`, a writable local volume, `partition: singleton`, a service that runs once, or another \
      service's namespaces or volumes";
 const SAME_NODE: &str = "in a cluster without a mesh, a project's services that share a network are placed on one node, \
      subject to the rules of each";
