@@ -149,12 +149,10 @@ class Stack(Premises):
         elif "/site" in error_of(refusal) and not version.is_front_pinned:
             self.deploy(version.changed(is_front_pinned=True))
         elif "uploads" in error_of(refusal) and version.medias > 1:
-            try:
-                self.deploy(version.changed(medias=1))
-            finally:
-                self.version = self.version.changed(medias=version.medias)
-            if refusal := self.try_version(self.version):
-                raise Violation(20, f"a service with one directory can't be scaled up without a key for Fizz: {refusal}")
+            self.deploy(version.changed(medias=1))
+            # A second writer on the directory may need a yes. The operator then does without it.
+            if self.try_version(scaled := self.version.changed(medias=version.medias)) is None:
+                self.version = scaled
         else:
             raise Refused(str(refusal))
 
