@@ -64,9 +64,12 @@ fn a_paused_container_fails_the_wait() {
     let stack = Stack::new("frozen", file);
     stack.up();
     stack.fizz(&["pause"]).expect_success();
+    // It stands for a migration that waits for the database.
+    let job = "{backfill: {image: busybox, command: [sleep, '3600'], stop_grace_period: 0s, x-fizz: {job: {}}}, db:";
+    stack.edit("compose.yaml", "{db:", job);
     stack.fizz(&["up", "--wait"]).expect_failure().stderr_contains(&["service db", "is paused"]);
 
     stack.fizz(&["unpause"]).expect_success();
-    stack.up();
+    stack.fizz(&["up", "--wait", "db"]).expect_success();
     stack.down();
 }

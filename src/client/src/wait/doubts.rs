@@ -16,8 +16,9 @@ pub(super) struct DoubtTimer {
 }
 
 impl DoubtTimer {
-    /// Whether each doubt has had its time. The time begins again while a service starts, and when one has recovered, as
-    /// the others may only have been failing for lack of it.
+    /// Whether each doubt with a limit has had its time. The time begins again while a service starts, and when one has recovered, as
+    /// the others may only have been failing for lack of it. A job that still runs gives them no time, as it may be waiting for
+    /// one of them.
     pub(super) fn is_overdue(
         &mut self,
         snapshot: &Snapshot,
@@ -25,7 +26,7 @@ impl DoubtTimer {
         now: Instant,
     ) -> bool {
         let doubts = snapshot.services(filter).filter_map(|service| service.doubt.as_ref());
-        let waits: Vec<u64> = doubts.map(|doubt| doubt.wait_ms.unwrap_or(u64::MAX)).collect();
+        let waits: Vec<u64> = doubts.filter_map(|doubt| doubt.wait_ms).collect();
         let has_one_recovered = waits.len() < self.doubted_count;
         self.doubted_count = waits.len();
 
@@ -87,6 +88,9 @@ mod tests {
         assert_eq!(second_of_failure(|it| if it < 200 { json!({}) } else { ready() }), Some(230));
         assert_eq!(second_of_failure(|it| if it < 99 { unhealthy() } else { ready() }), Some(130));
         assert_eq!(second_of_failure(|_| unhealthy()), Some(120));
-        assert_eq!(second_of_failure(|_| json!({"doubt": {"cause": "it has not ended"}})), None);
+        assert_eq!(
+            second_of_failure(|_| json!({"doubt": {"cause": "it has not ended"}})),
+            Some(30)
+        );
     }
 }

@@ -221,11 +221,13 @@ fn ready_for(snapshot: &Snapshot, filter: &ServiceFilter, min_ready_ms: u64) -> 
             .any(|container| is_just_started(container, snapshot, min_ready_ms))
     });
     let has_just_failed = snapshot.services(filter).any(|service| lacks_replica(snapshot, service));
-    let doubted = snapshot.services(filter).find_map(|it| Some((it, it.doubt.as_ref()?)));
+    // A job that has not ended yet is never the cause of a failure.
+    let doubted = snapshot.services(filter).filter_map(|it| Some((it, it.doubt.as_ref()?)));
+    let doubted = doubted.min_by_key(|(_, doubt)| doubt.wait_ms.is_none());
 
     match (ready(snapshot, filter), doubted) {
         (failed @ ConditionStatus::Failed { .. }, _) => failed,
-        (_, Some((service, doubt))) if snapshot.are_doubts_overdue => {
+        (_, Some((service, doubt))) if snapshot.are_doubts_overdue && doubt.wait_ms.is_some() => {
             let reason = FailureReason::Stuck { cause: doubt.cause.clone() };
             ConditionStatus::Failed { service: service.name.clone(), reason }
         }
